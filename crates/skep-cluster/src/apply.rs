@@ -43,7 +43,7 @@ use crate::{
     observe::{Observed, observe_cluster},
     operation::{Goal, Operation, Phase, Step},
     planner::{
-        Plan, Preview,
+        Plan, Preview, begin_observation,
         phases::{Phases, plan_builds},
         plan_additional, preview, preview_of,
     },
@@ -60,6 +60,9 @@ pub async fn build_and_preview(
     spec: &ClusterSpec,
     context: Context<'_>,
 ) -> Result<Preview, ClusterError> {
+    // The hosts answer while the images are built. A plan that changes anything observes them again before it runs.
+    let observation = begin_observation(home, name, spec);
+    let home = &observation.include_store(home);
     build_images(home, name, spec, context).await?;
     preview(home, name, spec, context).await
 }

@@ -328,12 +328,14 @@ impl<'a> Executor<'a> {
     /// Connects to the nodes, with the labels that they have now.
     async fn reach_nodes(&self) -> Result<SwarmAccess, ClusterError> {
         let cluster = self.place.as_ref().map(|_| self.open_cluster()).transpose()?;
-        SwarmAccess::connect(
-            self.find_swarm().await?.engine(),
-            cluster.as_ref(),
-            self.context.cancel,
-        )
-        .await
+        let cancel = self.context.cancel;
+        match (&self.swarm, &cluster) {
+            (None, Some(cluster)) => SwarmAccess::of_cluster(cluster, cancel).await,
+            _ => {
+                SwarmAccess::connect(self.find_swarm().await?.engine(), cluster.as_ref(), cancel)
+                    .await
+            }
+        }
     }
 
     async fn find_swarm(&self) -> Result<Swarm, ClusterError> {

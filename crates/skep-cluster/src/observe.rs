@@ -20,6 +20,7 @@ use futures_util::future::{BoxFuture, join_all};
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home, MachineRecord,
     certificates::{tls, trust},
+    connect::observation::{Observation, Queries},
     drivers::{choose_as_step, require_passed},
     state::{
         quorum,
@@ -32,9 +33,13 @@ use skep_access::{
 use skep_context::Context;
 use skep_deploy::ownership::Ownership;
 use skep_engine::Engine;
-use skep_lifecycle::machines::{
-    engine_versions::{check_engines, choose_engines},
-    gone, unfinished,
+use skep_guest::Command;
+use skep_lifecycle::{
+    machines::{
+        engine_versions::{check_engines, choose_engines},
+        gone, unfinished,
+    },
+    network::facts::Inspection,
 };
 use skep_machine::{DriverKind, Request, subnet::overlay_pools};
 use skep_model::{Check, ClusterName, MachineName, MachineState, Role};
@@ -106,6 +111,14 @@ pub(crate) fn observe_cluster<'a>(
     Box::pin(query_cluster(home, name, spec, context))
 }
 
+/// Sends the first questions of [`observe_cluster`] at once. The script for each host also gets the caller's `commands`.
+pub(crate) fn ask_early(observation: &Observation, cluster: &Cluster, commands: Vec<Command>) {
+    observation.ask_early(cluster, Queries::MACHINES);
+    observation.ask_early(cluster, Queries::NETWORK);
+    let inspection = Inspection::new(cluster.record(), false).with_setup();
+    observation.run_early(cluster, [inspection.to_command()].into_iter().chain(commands));
+}
+
 async fn query_cluster(
     home: &Home,
     name: &ClusterName,
@@ -113,6 +126,8 @@ async fn query_cluster(
     context: Context<'_>,
 ) -> Result<Observed, ClusterError> {
     let cancel = context.cancel;
+    let observation = Observation::begin(home);
+    let home = &observation.include_store(home);
     let record = ClusterRecord::load(home, name)?;
     // An empty directory may be left of a command that failed.
     let is_new = record.is_none();
@@ -120,11 +135,12 @@ async fn query_cluster(
     let mut ownership = Ownership::default();
     let mut of_others = Vec::new();
     if let Some(cluster) = &cluster {
+        ask_early(&observation, cluster, Vec::new());
         ownership = find_ownership(cluster, spec, cancel).await?;
         of_others = keep_others(spec, cluster, &ownership);
     }
     let mut states = match &cluster {
-        Some(cluster) => home.provider(cluster.record().driver).states(name).await,
+        Some(cluster) => cluster.query_states().await,
         None => Ok(BTreeMap::new()),
     };
     if let (Some(cluster), Ok(states)) = (&cluster, &mut states) {

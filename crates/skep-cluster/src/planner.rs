@@ -23,8 +23,8 @@ use skep_service::{
 };
 use skep_spec::file::Availability;
 
+pub(crate) use self::preview::{begin_observation, plan_additional, preview_of};
 pub use self::preview::{plan, preview};
-pub(crate) use self::preview::{plan_additional, preview_of};
 use crate::{
     operation::{Cost, NEEDS_HOST, Operation, RELEASES_HOST, Step},
     state::{ClusterState, Health, Machine},

@@ -39,9 +39,13 @@ use std::{
 };
 
 use secrecy::SecretString;
-use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
+use skep_access::{
+    ClusterError, ClusterRecord,
+    connect::{nodes::SwarmAccess, observation::Queries},
+};
 use skep_context::Context;
 use skep_data::volumes::{DataGap, Depth, Inventory};
+use skep_guest::Command;
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
@@ -75,9 +79,10 @@ pub use self::{
 };
 use crate::{
     images::{ImageSource, ImageTransfer},
-    node_program::{ProgramInstall, Purpose},
+    node_program::{Installation, ProgramInstall, Purpose},
     ownership::Checkout,
     proxy::{self, Proxy},
+    revisions::Revision,
     scheduler,
 };
 
@@ -203,6 +208,8 @@ struct Current<'a> {
     services: Vec<Service>,
     tasks: Vec<Task>,
     inventory: OnceCell<Inventory>,
+    /// The revisions of the stack, once a part of the plan has needed them.
+    revisions: OnceCell<Vec<Revision>>,
 }
 
 impl Current<'_> {
@@ -218,6 +225,22 @@ impl Current<'_> {
 }
 
 impl Deployment {
+    /// The first questions of a [`plan`](Self::plan) to the engines.
+    #[doc(hidden)]
+    pub const QUERIES: [Queries; 2] = [Queries::OBJECTS, Queries::DATA];
+
+    /// Returns the commands that its [`plan`](Self::plan) may run on every node.
+    #[doc(hidden)]
+    pub fn list_host_queries(&self) -> Vec<Command> {
+        let limits_logs = self.options.has_safeguards && !self.options.has_engine_logging;
+        let commands = [
+            limits_logs.then(log_limits::build_query),
+            self.find_purpose().map(|_| Installation::build_query()),
+            self.copies_binds().then(bind_copies::build_query),
+        ];
+        commands.into_iter().flatten().collect()
+    }
+
     /// Returns a deployment that only creates some of its services, with pins and without ports, and waits for none.
     #[doc(hidden)]
     #[must_use]
@@ -263,10 +286,11 @@ impl Deployment {
 
     /// Returns whether nodes that join need a deployment, even if the stack has not changed.
     pub fn prepares_new_nodes(&self) -> bool {
-        !self.options.credentials.is_empty()
-            || self.find_purpose().is_some()
-            || self.options.copies_binds
-                && !list_host_binds(&self.project, &self.workflow).is_empty()
+        !self.options.credentials.is_empty() || self.find_purpose().is_some() || self.copies_binds()
+    }
+
+    fn copies_binds(&self) -> bool {
+        self.options.copies_binds && !list_host_binds(&self.project, &self.workflow).is_empty()
     }
 
     /// Returns what the stack may need the node program for.
@@ -316,12 +340,21 @@ impl Deployment {
         context: Context<'_>,
     ) -> Result<(stack::Plan, Preparations), ClusterError> {
         let cancel = context.cancel;
+        let (observation, access) = &access.observe(&Self::QUERIES);
+        access.cluster.iter().for_each(|one| observation.run_early(one, self.list_host_queries()));
+        let stacks = &stacks.observed(observation.responses());
         let services = stacks.services();
         let label = format!("{}={}", stack::NAMESPACE_LABEL, self.project.stack);
         let filters = [("label", label.as_str())];
         let (services, tasks) =
             tokio::try_join!(services.list(cancel), services.tasks(&filters, cancel))?;
-        let current = Current { access, services, tasks, inventory: OnceCell::new() };
+        let current = Current {
+            access,
+            services,
+            tasks,
+            inventory: OnceCell::new(),
+            revisions: OnceCell::new(),
+        };
         let mut project = self.project.clone();
         let mut needs = Preparations::default();
         let mut warnings = Vec::new();

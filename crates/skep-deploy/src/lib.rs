@@ -38,6 +38,7 @@ pub mod backups;
 mod compat;
 pub mod deployment;
 mod digests;
+mod gzip;
 pub mod images;
 #[doc(hidden)]
 pub mod node_program;

@@ -33,9 +33,9 @@ pub(crate) async fn inspect_nodes<'a>(
     cancel: &CancellationToken,
 ) -> Result<NodeAnswers<'a, Installation>, ClusterError> {
     let inspect = |node| async move {
-        match access.log_in(node, cancel).await {
+        match access.run_query(node, &Installation::build_query(), cancel).await {
             Err(ClusterError::NoLogin { .. }) => Ok(Installation::default()),
-            guest => Installation::inspect(&guest?, cancel).await,
+            output => Ok(Installation::parse(&output?.text())),
         }
     };
     access.ask_nodes(cancel, inspect).await

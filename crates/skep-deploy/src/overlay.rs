@@ -14,7 +14,7 @@ use skep_access::{
     store::network::{ENCRYPTED_OPTION, NetworkSettings},
 };
 use skep_context::{Context, scaled};
-use skep_guest::{Command, Guest};
+use skep_guest::Command;
 use skep_model::{Advice, Reason};
 use skep_service::{
     Kind,
@@ -91,11 +91,9 @@ pub async fn configure_overlay(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
-    let guests =
-        try_join_all(Vec::from_iter(access.reached.iter().map(|node| access.log_in(node, cancel))))
-            .await?;
+    let nodes = Vec::from_iter(&access.reached);
     let forget = Command::script(CHECKING, r#"rm -f "$1""#).arg(MARK);
-    run_each(&guests, vec![forget; guests.len()], cancel).await?;
+    run_each(access, &nodes, vec![forget; nodes.len()], cancel).await?;
     // An interrupted run may have left the swarm without that network.
     if replaces_ingress
         || ingress::find_ingress(&list_overlays(&access.manager, cancel).await?).is_none()
@@ -133,13 +131,11 @@ async fn find_fault(
     context: Context<'_>,
 ) -> Result<Option<Reason>, ClusterError> {
     let cancel = context.cancel;
-    let guests =
-        try_join_all(Vec::from_iter(nodes.iter().map(|node| access.log_in(node, cancel)))).await?;
     let for_marks = |script| {
         let command = Command::script(CHECKING, script).arg(MARK);
         Vec::from_iter(nodes.iter().map(|node| command.clone().arg(node.id.as_str())))
     };
-    let marks = run_each(&guests, for_marks(r#"grep -sx -- "$2" "$1" || :"#), cancel).await?;
+    let marks = run_each(access, nodes, for_marks(r#"grep -sx -- "$2" "$1" || :"#), cancel).await?;
     if marks.iter().all(|mark| !mark.is_empty()) {
         return Ok(None);
     }
@@ -154,7 +150,7 @@ async fn find_fault(
         .arg(endpoints.iter().any(|one| one.is_encrypted).to_string())
         .args(endpoints.iter().map(|one| &one.address))
         .deadline(timeout + Duration::from_secs(30));
-    let results = run_each(&guests, vec![send; guests.len()], cancel).await?;
+    let results = run_each(access, nodes, vec![send; nodes.len()], cancel).await?;
     let swarm: Value = access.manager.get_json("/swarm", &[], cancel).await?;
     let port = swarm["DataPathPort"].as_u64().filter(|port| *port != 0).unwrap_or(4789);
     // The nodes may have learned of each other meanwhile.
@@ -162,7 +158,7 @@ async fn find_fault(
     match &fault {
         Some(reason) => step.failed(reason.text.as_str()),
         None => {
-            run_each(&guests, for_marks(r#"echo "$2" >"$1""#), cancel).await?;
+            run_each(access, nodes, for_marks(r#"echo "$2" >"$1""#), cancel).await?;
             step.done();
         }
     }
@@ -170,12 +166,13 @@ async fn find_fault(
 }
 
 async fn run_each(
-    guests: &[Guest],
+    access: &SwarmAccess,
+    nodes: &[&NodeEngine],
     commands: Vec<Command>,
     cancel: &CancellationToken,
 ) -> Result<Vec<String>, ClusterError> {
-    let each = guests.iter().zip(commands).map(|(guest, command)| async move {
-        Ok(guest.run(&command.as_root(), cancel).await?.text())
+    let each = nodes.iter().zip(commands).map(|(node, command)| async move {
+        Ok(access.run_query(node, &command.as_root(), cancel).await?.text())
     });
     try_join_all(Vec::from_iter(each)).await
 }

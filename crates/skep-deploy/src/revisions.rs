@@ -15,7 +15,10 @@ pub(crate) mod storage;
 
 use std::{collections::BTreeSet, time::SystemTime};
 
-use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_access::{
+    ClusterError,
+    connect::{nodes::SwarmAccess, observation::Queries},
+};
 use skep_service::{
     api::Service,
     stack::{NAMESPACE_LABEL, Release, Stacks, check_name},
@@ -46,6 +49,7 @@ impl ObservedStack {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
+        let (_observation, access) = &access.observe(&[Queries::OBJECTS]);
         let mut history = storage::read_history(access, stack, cancel).await?;
         let stacks = Stacks::new(&access.manager);
         let newest = history.revisions.last().map(|one| one.release.clone()).unwrap_or_default();

@@ -18,6 +18,7 @@ use std::{
     time::SystemTime,
 };
 
+use futures_util::future::OptionFuture;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_machine::HostEngine;
@@ -320,11 +321,13 @@ impl Rollout {
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
-        if self.deployment.options.removes_expired_images {
-            // The images only take space, and the deployment has warned of a history that cannot be read.
-            let _ = Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel)).await;
-        }
-        prune_nodes(&self.access, &self.plan, self.deployment.options.copies_binds, cancel).await
+        let options = &self.deployment.options;
+        let expired = options
+            .removes_expired_images
+            .then(|| Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel)));
+        let unused = Box::pin(prune_nodes(&self.access, &self.plan, options.copies_binds, cancel));
+        // Expired images only take space, and the deployment has warned of a history that cannot be read.
+        tokio::join!(OptionFuture::from(expired), unused).1
     }
 
     /// Returns the services that this rollout has updated, and that have neither failed nor been rolled back.

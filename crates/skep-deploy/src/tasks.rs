@@ -57,10 +57,13 @@ pub(crate) async fn list_containers(
     cancel: &CancellationToken,
 ) -> Result<Vec<(Id, String)>, ClusterError> {
     let services = access.services();
-    let service = services.service(service, cancel).await?;
-    let filters = [("service", service.id.as_str()), ("desired-state", "running")];
-    let mut tasks = services.tasks(&filters, cancel).await?;
-    tasks.retain(|task| states.contains(&task.status.state));
+    // The engine finds a service by the same rules, so the second request need not wait for its ID.
+    let filters = [("service", service), ("desired-state", "running")];
+    let (service, tasks) =
+        tokio::join!(services.service(service, cancel), services.tasks(&filters, cancel));
+    let id = service?.id;
+    let mut tasks = tasks?;
+    tasks.retain(|task| task.service_id == id && states.contains(&task.status.state));
     tasks.sort_by_key(|task| task.slot);
     let containers = tasks
         .into_iter()

@@ -2,7 +2,14 @@
 
 use std::time::Duration;
 
-use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
+use skep_access::{
+    Cluster, ClusterError,
+    connect::{
+        nodes::SwarmAccess,
+        observation::{Observation, Queries},
+    },
+    store::edit::update_record,
+};
 use skep_context::Context;
 use skep_deploy::{revisions::delete_revisions, rollout::RolloutEvent};
 use skep_model::Events;
@@ -90,7 +97,9 @@ pub(crate) async fn list_healthy(
     cluster: &Cluster,
     context: Context<'_>,
 ) -> Result<Vec<Id>, ClusterError> {
-    let services = Services::new(&cluster.manager(context.cancel).await?.0);
+    let observation = Observation::begin(cluster.home());
+    observation.ask_early(cluster, Queries::SERVICES);
+    let services = Services::new(&observation.include(cluster).manager(context.cancel).await?.0);
     let all = services.list(context.cancel).await?;
     let unhealthy = services.unhealthy(|_| true, cluster.home().now(), context.cancel).await?;
     let is_ill = |id: &Id| unhealthy.iter().any(|one| one.service.id == *id);
@@ -115,7 +124,9 @@ pub(super) async fn settle_others(
     known: &[Shortfall],
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ClusterError> {
-    let services = Services::new(&cluster.manager(context.cancel).await?.0);
+    let observation = Observation::begin(cluster.home());
+    observation.ask_early(cluster, Queries::SERVICES);
+    let services = Services::new(&observation.include(cluster).manager(context.cancel).await?.0);
     let is_of_file = |service: &Service| {
         let stack = service.spec.labels.get(NAMESPACE_LABEL);
         stack.is_some_and(|stack| stacks.contains(stack))
@@ -125,6 +136,7 @@ pub(super) async fn settle_others(
             && !known.iter().any(|short| short.service == service.spec.name)
     };
     let unhealthy = services.unhealthy(is_meant, cluster.home().now(), context.cancel).await?;
+    drop(observation);
     let ids: Vec<_> = unhealthy.into_iter().map(|one| one.service.id).collect();
     Ok(services.converge_all(&ids, context).await?)
 }

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::{BoxFuture, OptionFuture, join_all, try_join_all};
 use skep_access::{
     Cluster, ClusterError, ClusterRecord, Home,
-    connect::{answers::Scope, nodes::SwarmAccess},
+    connect::{answers::Scope, nodes::SwarmAccess, observation::Observation},
     drivers,
     state::quorum::without_leader,
 };
@@ -16,7 +16,6 @@ use skep_deploy::{
     proxy::{Proxy, ProxyPreview},
     rollout::{Rollout, StackChange},
 };
-use skep_engine::Engine;
 use skep_lifecycle::{
     guard::keep_registry,
     machines::{drift::Repair, unfinished::is_unfinished},
@@ -24,7 +23,8 @@ use skep_lifecycle::{
 use skep_model::{ClusterName, MachineName, Role};
 use skep_service::{
     Kind, Services,
-    api::{Node, Service, TaskState},
+    api::{Service, TaskState},
+    health::Unhealthy,
     placement::find_inactive_node,
     routes::PROXY_STACK,
     schedule::SCHEDULER_STACK,
@@ -40,7 +40,7 @@ use super::{
     plan_steps, skip_hosts,
 };
 use crate::{
-    observe::{Observed, observe_cluster},
+    observe::{Observed, ask_early, observe_cluster},
     operation::{Operation, Step},
     state::ClusterState,
 };
@@ -71,12 +71,32 @@ pub async fn preview(
     context: Context<'_>,
 ) -> Result<Preview, ClusterError> {
     let mut spec = spec.into();
+    let observation = begin_observation(home, name, &spec);
+    let home = &observation.include_store(home);
     let observed = observe_cluster(home, name, &mut spec, context).await?;
     let preview = preview_of(home, name, &spec, &observed, context).await?;
     let mut additional = Box::pin(plan_additional(&preview.plan, &spec, &observed, context)).await;
     additional.retain(|operation| !is_shown_as_load(operation, &preview.plan));
     additional.extend(preview.additional);
     Ok(Preview { additional, ..preview })
+}
+
+/// Begins the observation for a [`preview`], and sends its first questions.
+pub(crate) fn begin_observation(
+    home: &Home,
+    name: &ClusterName,
+    spec: &ClusterSpec,
+) -> Observation {
+    let observation = Observation::begin(home);
+    // `observe_cluster` reports a record that cannot be read.
+    if let Ok(cluster) = Cluster::open(home, name)
+        && !spec.deployments.is_empty()
+    {
+        let commands = spec.deployments.iter().flat_map(Deployment::list_host_queries);
+        ask_early(&observation, &cluster, commands.collect());
+        Deployment::QUERIES.iter().for_each(|queries| observation.ask_early(&cluster, *queries));
+    }
+    observation
 }
 
 /// Returns whether an operation copies an image to machines that a step loads it onto.
@@ -107,7 +127,7 @@ async fn plan_observed(
     observed: &Observed,
     context: Context<'_>,
 ) -> Result<Preview, ClusterError> {
-    let Observed { cluster, target, state: found, manager, .. } = observed;
+    let Observed { cluster, target, state: found, .. } = observed;
     let meant = ClusterState::of_spec(spec, target, found);
     let mut steps = plan_steps(found, &meant);
     if let Some(cluster) = cluster {
@@ -135,27 +155,38 @@ async fn plan_observed(
     let mut preview = Preview::of_observed(name, observed);
     let is_new = found.machines.is_empty();
     let stacks = spec.stacks.as_deref().unwrap_or_default();
+    let deployments = Vec::from_iter(stacks.iter().map(|project| {
+        let mut deployment = describe_deployment(project, spec, &observed.target);
+        deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
+        deployment.outlook.changes_labels =
+            steps.iter().any(|step| matches!(step, Step::Labels { .. }));
+        deployment
+    }));
+    let comparisons = deployments
+        .iter()
+        .map(|one| Box::pin(compare_stack(home, one, stacks, observed, &sources, context)));
+    let is_of_file = |stack: &str| stacks.iter().any(|project| project.stack == stack);
+    let (comparisons, troubled) = tokio::join!(
+        join_all(Vec::from_iter(comparisons)),
+        OptionFuture::from((!stacks.is_empty()).then(|| Box::pin(list_troubled(
+            observed,
+            is_of_file,
+            context.cancel
+        ))))
+    );
     let mut services = Vec::new();
-    for project in stacks {
-        services.extend(
-            Box::pin(preview.add_stack(home, project, spec, observed, (&steps, &sources), context))
-                .await?,
-        );
+    // The error is that of the first stack, whichever fails sooner.
+    for (deployment, changes) in deployments.iter().zip(comparisons) {
+        services.extend(preview.add_stack(home, deployment, changes?, observed, &steps));
     }
-    let kept = |stack: &String| {
-        stacks.iter().any(|project| project.stack == *stack)
-            && !services
-                .iter()
-                .any(|step| matches!(step, Step::Stack { stack: own, .. } if own == stack))
+    let is_deployed = |name: &str| {
+        services.iter().any(|step| matches!(step, Step::Stack { stack, .. } if stack == name))
     };
-    let unhealthy = match (cluster, manager) {
-        (Some(cluster), Some(manager)) if !stacks.is_empty() => {
-            let swarm = observed.survey.swarm_of_cluster(cluster.record());
-            let nodes = swarm.and_then(|swarm| swarm.nodes.as_deref()).unwrap_or_default();
-            unhealthy_services(cluster, manager, nodes, kept, context.cancel).await?
-        }
-        _ => Vec::new(),
-    };
+    let mut troubled = troubled.transpose()?.unwrap_or_default();
+    troubled.retain(|one| {
+        !one.service.spec.labels.get(NAMESPACE_LABEL).is_some_and(|own| is_deployed(own))
+    });
+    let unhealthy = Box::pin(describe_unhealthy(observed, &troubled, context.cancel)).await?;
     services.extend(plan_new_credentials(spec, &unhealthy));
     if let Some(cluster) = cluster.as_ref().filter(|_| spec.stacks.is_some()) {
         let kept = observed.ownership.list_kept_stacks();
@@ -247,23 +278,17 @@ impl Preview {
         Ok(Self { plan, operations, ..self })
     }
 
-    /// Adds what a stack needs, and returns its step. `before` are the steps for the machines, and the images that they load.
-    async fn add_stack(
+    /// Adds what a stack needs, and returns its step. `steps` are those for the machines.
+    fn add_stack(
         &mut self,
         home: &Home,
-        project: &stack::Project,
-        spec: &ClusterSpec,
+        deployment: &Deployment,
+        found: StackChanges,
         observed: &Observed,
-        before: (&[Step], &[images::ImageSource]),
-        context: Context<'_>,
-    ) -> Result<Option<Step>, ClusterError> {
-        let (steps, loaded) = before;
-        let mut deployment = describe_deployment(project, spec, &observed.target);
-        deployment.outlook.runs_scripts = steps.iter().any(|step| matches!(step, Step::Run { .. }));
-        deployment.outlook.changes_labels =
-            steps.iter().any(|step| matches!(step, Step::Labels { .. }));
-        let StackChanges { mut changes, mut needs, updated } =
-            Box::pin(stack_changes(home, &deployment, observed, loaded, context)).await?;
+        steps: &[Step],
+    ) -> Option<Step> {
+        let project = &deployment.project;
+        let StackChanges { mut changes, mut needs, updated, proxy } = found;
         for pin in &mut needs.pins {
             // The host that has the data has not joined yet.
             if pin.is_empty && !pin.volumes.is_disjoint(&observed.adopted_volumes) {
@@ -272,17 +297,12 @@ impl Preview {
         }
         self.updates.extend(updated);
         self.risks.extend(needs.risks.iter().cloned());
-        if let Some(proxy) = deployment.as_proxy() {
-            let stacks = spec.stacks.as_deref().unwrap_or_default();
-            let preview =
-                Box::pin(preview_proxy(home, proxy, stacks, observed, context.cancel)).await?;
-            changes.extend(preview.changes.into_iter().map(|text| {
-                let mut change = StackChange::of_note(text);
-                change.is_upkeep = preview.is_upkeep;
-                change
-            }));
-            self.warnings.extend(preview.warnings.into_iter().map(Into::into));
-        }
+        changes.extend(proxy.changes.into_iter().map(|text| {
+            let mut change = StackChange::of_note(text);
+            change.is_upkeep = proxy.is_upkeep;
+            change
+        }));
+        self.warnings.extend(proxy.warnings.into_iter().map(Into::into));
         deployment.announce_builds(&mut needs, &observed.adopted_processors, home);
         let mut needs = Operation::of_preparations(&needs);
         let has_new_nodes =
@@ -302,12 +322,33 @@ impl Preview {
         });
         self.additional.extend(needs);
         if changes.is_empty() {
-            return Ok(None);
+            return None;
         }
         let texts = changes.iter().map(|change| change.text.clone()).collect();
         self.changes.insert(project.stack.clone(), changes);
-        Ok(Some(Step::Stack { stack: project.stack.clone(), changes: texts }))
+        Some(Step::Stack { stack: project.stack.clone(), changes: texts })
     }
+}
+
+/// Compares a stack with the swarm, and the proxy's stack also with the running proxy. `stacks` are all those of the spec.
+async fn compare_stack(
+    home: &Home,
+    deployment: &Deployment,
+    stacks: &[stack::Project],
+    observed: &Observed,
+    loaded: &[images::ImageSource],
+    context: Context<'_>,
+) -> Result<StackChanges, ClusterError> {
+    let proxy = async {
+        match deployment.as_proxy() {
+            Some(proxy) => preview_proxy(home, proxy, stacks, observed, context.cancel).await,
+            None => Ok(ProxyPreview::default()),
+        }
+    };
+    let objects = Box::pin(stack_changes(home, deployment, observed, loaded, context));
+    let (changes, proxy) = tokio::join!(objects, Box::pin(proxy));
+    let changes = changes?;
+    Ok(StackChanges { proxy: proxy?, ..changes })
 }
 
 async fn preview_proxy(
@@ -428,18 +469,33 @@ async fn image_steps(
     Ok(lacking.into_iter().filter_map(step).collect())
 }
 
-/// Returns the unhealthy services of the selected stacks, each with its cause.
-async fn unhealthy_services(
-    cluster: &Cluster,
-    engine: &Engine,
-    nodes: &[Node],
-    is_meant: impl Fn(&String) -> bool,
+/// Returns the unhealthy services of the selected stacks.
+async fn list_troubled(
+    observed: &Observed,
+    is_meant: impl Fn(&str) -> bool,
+    cancel: &CancellationToken,
+) -> Result<Vec<Unhealthy>, ClusterError> {
+    let Some((cluster, engine)) = observed.cluster.as_ref().zip(observed.manager.as_ref()) else {
+        return Ok(Vec::new());
+    };
+    let is_meant = |service: &Service| {
+        service.spec.labels.get(NAMESPACE_LABEL).is_some_and(|stack| is_meant(stack))
+    };
+    Ok(Services::new(engine).unhealthy(is_meant, cluster.home().now(), cancel).await?)
+}
+
+/// Returns unhealthy services with their causes.
+async fn describe_unhealthy(
+    observed: &Observed,
+    unhealthy: &[Unhealthy],
     cancel: &CancellationToken,
 ) -> Result<Vec<UnhealthyService>, ClusterError> {
+    let Some((cluster, engine)) = observed.cluster.as_ref().zip(observed.manager.as_ref()) else {
+        return Ok(Vec::new());
+    };
     let services = Services::new(engine);
-    let is_meant =
-        |service: &Service| service.spec.labels.get(NAMESPACE_LABEL).is_some_and(&is_meant);
-    let unhealthy = services.unhealthy(is_meant, cluster.home().now(), cancel).await?;
+    let swarm = observed.survey.swarm_of_cluster(cluster.record());
+    let nodes = swarm.and_then(|swarm| swarm.nodes.as_deref()).unwrap_or_default();
     let steps = unhealthy.iter().map(async |one| {
         let mut cause = services.cause_of(one, cancel).await?;
         if let Some(cause) = &mut cause {
@@ -463,6 +519,7 @@ struct StackChanges {
     changes: Vec<StackChange>,
     needs: Preparations,
     updated: Vec<stack::Step>,
+    proxy: ProxyPreview,
 }
 
 /// Returns the changes of a stack's objects. If no manager responds, they are only known when the plan is executed.
@@ -494,7 +551,7 @@ async fn stack_changes(
             .collect();
         let needs =
             deployment.plan_for_new_cluster(&observed.target, home.engine(), context).await?;
-        return Ok(StackChanges { changes, needs, updated: Vec::new() });
+        return Ok(StackChanges { changes, needs, ..StackChanges::default() });
     };
     let mut access =
         SwarmAccess::connect(engine, observed.cluster.as_ref(), context.cancel).await?;
@@ -514,5 +571,6 @@ async fn stack_changes(
         changes: rollout.describe_changes(),
         needs: rollout.needs().clone(),
         updated,
+        proxy: ProxyPreview::default(),
     })
 }

@@ -18,6 +18,7 @@ use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     certificates::lifetimes::lifetimes,
+    connect::observation::{Observation, Queries},
     state::{problems::MAX_CLOCK_SKEW, survey::query_timeout},
 };
 use skep_engine::Engine;
@@ -57,6 +58,11 @@ pub async fn take_readings_for(
     max_backup_age: Option<Duration>,
     cancel: &CancellationToken,
 ) -> Vec<Reading> {
+    let observation = Observation::begin(cluster.home());
+    observation.ask_early(cluster, Queries::MACHINES);
+    observation.ask_early(cluster, Queries::NETWORK);
+    observation.ask_early(cluster, Queries::DATA);
+    let cluster = &observation.include(cluster);
     let home = cluster.home();
     let record = cluster.record();
     let machines: Vec<_> = record

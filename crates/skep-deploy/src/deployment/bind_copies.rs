@@ -12,6 +12,7 @@ use std::{
     sync::Arc,
 };
 
+use flate2::Compression;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
 use skep_access::{
@@ -19,7 +20,7 @@ use skep_access::{
     connect::nodes::{NodeEngine, SwarmAccess},
 };
 use skep_context::Context;
-use skep_guest::Command;
+use skep_guest::{Command, busy::BusyMark};
 use skep_service::{
     api::Mount,
     stack::{NAMESPACE_LABEL, Project, Release},
@@ -28,11 +29,12 @@ use tokio_util::sync::CancellationToken;
 
 use self::archive::{CONTENT, pack_tree};
 use super::Preparations;
+use crate::gzip::compress;
 
 /// Only root can enter it, so the files in it can be readable for any user of a container.
 const DIRECTORY: &str = skep_node::BINDS_DIRECTORY;
 
-/// Unpacks an archive of `$3` bytes as `$1/$2`, completely or not at all.
+/// Unpacks a compressed archive of `$3` bytes as `$1/$2`, completely or not at all.
 const INSTALL: &str = r#"
 umask 077
 mkdir -p -- "$1"
@@ -41,7 +43,7 @@ trap 'rm -rf -- "$new"' EXIT
 cat >"$new/archive"
 if [ "$(wc -c <"$new/archive")" -ne "$3" ]; then echo "only a part arrived" >&2; exit 1; fi
 mkdir -- "$new/copy"
-tar -xpf "$new/archive" -C "$new/copy"
+tar -xzpf "$new/archive" -C "$new/copy"
 # With SELinux, containers can only read files of this type. Other systems reject it.
 chcon -R -t container_file_t "$new/copy" 2>/dev/null || :
 [ -e "$1/$2" ] || mv -- "$new/copy" "$1/$2"
@@ -152,6 +154,9 @@ impl BindCopy {
             }
         };
         let what = format!("copying {}", self.name());
+        let archive = compress(&[archive], Compression::fast()).map_err(|source| {
+            ClusterError::Local { action: "compress bound files".into(), source }
+        })?;
         let install = Command::script(&what, INSTALL)
             .args([DIRECTORY, &self.digest, &archive.len().to_string()])
             .exact_deadline(context.timeout)
@@ -160,6 +165,7 @@ impl BindCopy {
             let step = context.events.step(&node.name, &what);
             let copied = async {
                 let guest = access.log_in(node, cancel).await?;
+                let _mark = BusyMark::set(guest.access());
                 Ok(guest.run_piped(&install, &archive[..], tokio::io::sink(), cancel).await?)
             };
             step.end_with::<_, ClusterError>(copied.await)
@@ -168,13 +174,16 @@ impl BindCopy {
     }
 }
 
+pub(super) fn build_query() -> Command {
+    Command::script("listing the copies of binds", LIST).arg(DIRECTORY).as_root()
+}
+
 async fn list_copies(
     access: &SwarmAccess,
     node: &NodeEngine,
     cancel: &CancellationToken,
 ) -> Result<BTreeSet<String>, ClusterError> {
-    let list = Command::script("listing the copies of binds", LIST).arg(DIRECTORY).as_root();
-    let listed = access.log_in(node, cancel).await?.run(&list, cancel).await?.text();
+    let listed = access.run_query(node, &build_query(), cancel).await?.text();
     Ok(listed.lines().map(str::to_owned).collect())
 }
 
@@ -347,13 +356,14 @@ mod tests {
         let file = root.path().join("nginx.conf");
         std::fs::write(&file, "events {}").unwrap();
         let (archive, digest) = pack_tree(&file).unwrap();
+        let archive = compress(&[archive], Compression::fast()).unwrap();
         let copies = root.path().join("copies");
         let install = async |sent: &[u8]| {
             let sh = Program::new("sh").args(["-euc", INSTALL, "sh"]).arg(&copies);
             let sh = sh.args([digest.clone(), archive.len().to_string()]).stdin(sent);
             sh.run(&CancellationToken::new()).await
         };
-        install(&archive[..1024]).await.unwrap_err();
+        install(&archive[..archive.len() - 1]).await.unwrap_err();
         assert_eq!(std::fs::read_dir(&copies).unwrap().count(), 0);
         install(&archive).await.unwrap();
         install(&archive).await.unwrap();

@@ -91,7 +91,8 @@ impl Builder {
                 architecture: Some(info.architecture),
             });
         }
-        let engine = access?.manager.clone();
+        // The docker CLI changes the engine's images without an observation's knowledge.
+        let engine = access?.manager.unobserved();
         let options = engine
             .socket()
             .exists()
@@ -138,16 +139,20 @@ pub(super) async fn find_built(
 ) -> Result<(BTreeMap<String, FoundImage>, Option<ImageBuilds>), ClusterError> {
     let builder =
         if builds.is_empty() { None } else { Builder::choose(host, access, cancel).await };
+    let mut lookups = Vec::new();
+    if let Some(Builder { engine, .. }) = &builder {
+        for build in builds {
+            let name = build.name_result().await?;
+            lookups.push(async move { FoundImage::find(engine, &name, cancel).await });
+        }
+    }
+    let mut images = try_join_all(lookups).await?.into_iter();
     let mut built = BTreeMap::new();
     let mut due = Vec::new();
     for build in builds {
-        if let Some(Builder { engine, .. }) = &builder
-            && let Some(image) =
-                FoundImage::find(engine, &build.name_result().await?, cancel).await?
-        {
-            built.insert(build.service.clone(), image);
-        } else {
-            due.push(build.clone());
+        match images.next().flatten() {
+            Some(image) => drop(built.insert(build.service.clone(), image)),
+            None => due.push(build.clone()),
         }
     }
     Ok((built, (!due.is_empty()).then(|| ImageBuilds::new(builder, due))))

@@ -148,8 +148,11 @@ impl Deployment {
             return Ok(true);
         }
         // Scaling to 0 removes the tasks. Without a history, the plan still warns of a pin whose volume is missing.
-        let history = read_history(current.access, &self.project.stack, cancel).await;
-        let revisions = history.map(|history| history.revisions).unwrap_or_default();
+        let read = async || {
+            let history = read_history(current.access, &self.project.stack, cancel).await;
+            history.map(|history| history.revisions).unwrap_or_default()
+        };
+        let revisions = current.revisions.get_or_init(read).await;
         let good = revisions.iter().filter(|revision| revision.is_good());
         let specs = good.flat_map(|revision| revision.release.services.values());
         let mut specs = specs.filter_map(|spec| serde_json::from_value(spec.clone()).ok());

@@ -1,5 +1,6 @@
 //! Decides which services get the [automatic health check](skep_service::readiness), and which nodes lack its program.
 
+use futures_util::future::{join_all, try_join_all};
 use skep_access::{
     ClusterError,
     connect::nodes::{Silence, SwarmAccess},
@@ -66,12 +67,15 @@ impl Deployment {
             }
         }
         let desired = list_desired(project, Some(current));
-        for service in &mut project.services {
+        let each = project.services.iter().map(|service| async move {
             let route = service.find_served_route().filter(|_| self.wants_check(service));
+            let is_due =
+                route.is_some() && !has_image_check(service, current, choices, cancel).await?;
+            Ok::<_, ClusterError>(route.filter(|_| is_due))
+        });
+        let routes = try_join_all(Vec::from_iter(each)).await?;
+        for (service, route) in project.services.iter_mut().zip(routes) {
             let Some(route) = route else { continue };
-            if has_image_check(service, current, choices, cancel).await? {
-                continue;
-            }
             let wanted = desired.iter().find(|one| one.spec.name == service.name);
             let mut nodes = access.nodes.iter().filter(|node| unsupported.contains(&&node.id));
             let running = current
@@ -137,10 +141,8 @@ async fn has_image_check(
         return Ok(false);
     }
     let name = running.map_or(&service.image, |one| &one.image);
-    for node in &current.access.reached {
-        if let Some(image) = FoundImage::find(&node.engine, name, cancel).await? {
-            return Ok(image.has_health_check);
-        }
-    }
-    Ok(false)
+    let each =
+        current.access.reached.iter().map(|node| FoundImage::find(&node.engine, name, cancel));
+    let mut found = join_all(Vec::from_iter(each)).await.into_iter().filter_map(Result::transpose);
+    Ok(found.next().transpose()?.is_some_and(|image| image.has_health_check))
 }

@@ -406,22 +406,27 @@ pub(super) async fn plan_transfers(
             written.extend(choice.written.iter().filter(|_| !is_previous));
         }
     }
-    let mut transfers = Vec::new();
-    for (image, needed, written) in wanted.values() {
+    let each = wanted.values().map(|(image, needed, written)| async move {
         let (able, unable): (Vec<_>, Vec<_>) = access.reached.iter().partition(|reached| {
             let mut own = access.nodes.iter().filter(|node| node.id == reached.id);
             own.all(|node| can_run_on(&image.architecture, node))
         });
         let each = able.into_iter().map(|node| async move {
-            for name in needed | written {
+            let names = (needed | written).into_iter().map(|name| async move {
                 let own = FoundImage::find(&node.engine, name, cancel).await?;
-                if own.map_or(needed.contains(name), |own| own.digest != image.digest) {
-                    return Ok(Some(node.clone()));
-                }
-            }
-            Ok::<_, ClusterError>(None)
+                Ok::<_, ClusterError>(
+                    own.map_or(needed.contains(name), |own| own.digest != image.digest),
+                )
+            });
+            let is_lacking = try_join_all(Vec::from_iter(names)).await?.contains(&true);
+            Ok::<_, ClusterError>(is_lacking.then(|| node.clone()))
         });
-        let to: Vec<_> = try_join_all(each).await?.into_iter().flatten().collect();
+        let to = Vec::from_iter(try_join_all(Vec::from_iter(each)).await?.into_iter().flatten());
+        Ok::<_, ClusterError>((to, unable))
+    });
+    let recipients = try_join_all(Vec::from_iter(each)).await?;
+    let mut transfers = Vec::new();
+    for ((image, needed, written), (to, unable)) in wanted.values().zip(recipients) {
         if let Some(name) = written.first().or(needed.first()).filter(|_| !to.is_empty()) {
             if !unable.is_empty() {
                 let nodes: Vec<_> = unable.iter().map(|node| node.name.as_str()).collect();

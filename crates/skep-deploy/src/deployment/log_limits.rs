@@ -20,6 +20,10 @@ const DRIVER: &str = "json-file";
 /// Prints something if the engine has a limit of its own, which its API does not report.
 const FIND_LIMIT: &str = r#"grep -so '"max-size"' /etc/docker/daemon.json || :"#;
 
+pub(super) fn build_query() -> Command {
+    Command::script("reading the engine's log limit", FIND_LIMIT).as_root()
+}
+
 fn describe_limit() -> Value {
     json!({"Name": DRIVER, "Options": {"max-size": "10m", "max-file": "3"}})
 }
@@ -54,10 +58,10 @@ impl Deployment {
         for service in services {
             let gets_limit = match current.find_service(&service.name) {
                 Some(known) if must_stay(known, &current.tasks, logging) => {
-                    let path = format!("/services/{}", known.id);
-                    let written: Value =
-                        current.access.manager.get_json(&path, &[], cancel).await?;
-                    written["Spec"]["TaskTemplate"]["LogDriver"] == describe_limit()
+                    let all: Vec<Value> =
+                        current.access.manager.get_json("/services", &[], cancel).await?;
+                    let mut written = all.iter().filter(|one| one["ID"] == known.id.as_str());
+                    written.any(|one| one["Spec"]["TaskTemplate"]["LogDriver"] == describe_limit())
                 }
                 _ => logging != EngineLogging::Configured,
             };
@@ -118,8 +122,7 @@ async fn is_configured(
         if access.cluster.as_ref().is_none_or(|one| !one.record().driver.adopts_hosts()) {
             return Ok(false);
         }
-        let find = Command::script("reading the engine's log limit", FIND_LIMIT).as_root();
-        Ok(!access.log_in(node, cancel).await?.run(&find, cancel).await?.stdout.is_empty())
+        Ok(!access.run_query(node, &build_query(), cancel).await?.stdout.is_empty())
     };
     let (has_driver, has_limit) = tokio::try_join!(has_driver, has_limit)?;
     Ok(has_driver || has_limit)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_engine::{Engine, EngineError};
 use skep_service::stack::{NO_REGISTRY, Plan, Release};
@@ -45,10 +45,11 @@ pub(crate) async fn prune_nodes(
     }
     // Unknown revisions may need anything. The deployment has warned of them.
     let Ok(kept) = Box::pin(list_kept_releases(access, cancel)).await else { return Ok(()) };
-    if copies_binds {
-        remove_old_copies(access, &kept, cancel).await?;
-    }
-    remove_builds(access, &repositories, &kept, cancel).await
+    let copies = OptionFuture::from(copies_binds.then(|| remove_old_copies(access, &kept, cancel)));
+    let (copies, builds) =
+        tokio::join!(copies, remove_builds(access, &repositories, &kept, cancel));
+    copies.transpose()?;
+    builds
 }
 
 async fn remove_builds(

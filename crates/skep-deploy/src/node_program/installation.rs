@@ -1,8 +1,8 @@
 //! The program on one node.
 
-use std::io::{self, Write as _};
+use std::io;
 
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
 use skep_access::ClusterError;
 use skep_context::Context;
 use skep_guest::{Command, Guest, GuestError};
@@ -55,10 +55,14 @@ impl Installation {
         guest: &Guest,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
+        Ok(Self::parse(&guest.run(&Self::build_query(), cancel).await?.text()))
+    }
+
+    /// Returns the command whose output [`parse`](Self::parse) reads.
+    pub(crate) fn build_query() -> Command {
         let inspect =
             Command::script("looking for the node program", format!("{FIND_PROGRAM}{INSPECT}"));
-        let inspect = inspect.args([NODE_DIRECTORY, readiness::NODE_DIRECTORY, EMPTY_IMAGE]);
-        Ok(Self::parse(&guest.run(&inspect.as_root(), cancel).await?.text()))
+        inspect.args([NODE_DIRECTORY, readiness::NODE_DIRECTORY, EMPTY_IMAGE]).as_root()
     }
 
     pub(super) fn parse(text: &str) -> Self {
@@ -94,9 +98,7 @@ impl Installation {
 }
 
 pub(super) fn compress_program(program: &[u8]) -> io::Result<Vec<u8>> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-    packer.write_all(program)?;
-    packer.finish()
+    crate::gzip::compress(&[program], Compression::fast())
 }
 
 /// Installs a compressed program. Without one, it completes the installation of the node's own.

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::with_causes};
 use skep_context::{Context, scaled};
@@ -20,11 +20,10 @@ use super::{
     caddy::{Caddy, POLL_INTERVAL},
     config::{CHECK_ADDRESS, UPSTREAM_HEADER, format_upstream},
 };
+use crate::tasks::find_containers;
 
 /// It is longer than the proxy's own limits for such a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-
-const CONCURRENT_REQUESTS: usize = 16;
 
 /// The result of a request for one host name of a service. It is displayed as a sentence.
 #[derive(Debug, Clone)]
@@ -176,10 +175,11 @@ async fn request_services(
     cancel: &CancellationToken,
 ) -> Result<Vec<RouteAnswer>, ClusterError> {
     let mut answers = Vec::new();
-    for service in services {
-        if let Some(route) = Route::of_service(service)
-            && wants_tasks(access, service, cancel).await?
-        {
+    let routed =
+        Vec::from_iter(services.iter().filter_map(|one| Some((one, Route::of_service(one)?))));
+    let each = routed.iter().map(|(service, _)| wants_tasks(access, service, cancel));
+    for ((_, route), is_wanted) in routed.iter().zip(try_join_all(Vec::from_iter(each)).await?) {
+        if is_wanted {
             answers.extend(route.hosts.iter().map(|host| RouteAnswer {
                 route: route.clone(),
                 host: host.clone(),
@@ -228,10 +228,7 @@ pub(crate) async fn await_answers(
     }
     let deadline = context.deadline();
     let client = access.services();
-    let mut services = client.list(context.cancel).await?;
-    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
-    services.retain(|one| has_proxy && routes.iter().any(|route| route.service == one.spec.name));
-    let mut answers = request_services(access, &services, are_public, context.cancel).await?;
+    let mut answers = Box::pin(request_once(access, routes, are_public, context.cancel)).await?;
     Box::pin(repeat_unreached(access, &mut answers, deadline, context)).await?;
     let mut broken: Vec<Shortfall> = Vec::new();
     let mut unrouted = Vec::new();
@@ -256,6 +253,23 @@ pub(crate) async fn await_answers(
         unreached: broken,
         has_gaps: answers.iter().any(|one| one.outcome.is_unknown()),
     })
+}
+
+/// Requests each host name of `routes` once, if the swarm has a proxy.
+async fn request_once(
+    access: &SwarmAccess,
+    routes: &[Route],
+    are_public: bool,
+    cancel: &CancellationToken,
+) -> Result<Vec<RouteAnswer>, ClusterError> {
+    let (_observation, access) = &access.observe(&[]);
+    let client = access.services();
+    // The requests find the proxy's container in the same answers.
+    let proxy = find_containers(access, PROXY_SERVICE, cancel);
+    let mut services = tokio::join!(client.list(cancel), proxy).0?;
+    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
+    services.retain(|one| has_proxy && routes.iter().any(|route| route.service == one.spec.name));
+    request_services(access, &services, are_public, cancel).await
 }
 
 /// The names of the services that requests have not reached.
@@ -339,7 +353,9 @@ async fn send_requests(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let caddy = &Caddy::find(access, cancel).await;
-    for chunk in answers.chunks_mut(CONCURRENT_REQUESTS) {
+    let engine =
+        caddy.iter().flatten().next().map_or(&access.manager, |one| &one.container.node.engine);
+    for chunk in answers.chunks_mut(engine.concurrency()) {
         let each = chunk.iter_mut().map(|answer| async move {
             let outcome = match caddy {
                 Ok(Some(caddy)) => caddy.request(answer, cancel).await,

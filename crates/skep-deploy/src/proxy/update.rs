@@ -67,11 +67,16 @@ impl RouteUpdate {
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let cancel = context.cancel;
-        let services = access.services().list(cancel).await?;
+        let client = access.services();
+        let (services, caddy) = tokio::join!(client.list(cancel), Caddy::find(access, cancel));
+        let services = services?;
         let Some(service) = services.iter().find(|one| one.spec.name == PROXY_SERVICE) else {
             return Ok(());
         };
-        let caddy = wait_for_proxy(access, service, context).await?;
+        let caddy = match caddy? {
+            Some(caddy) => caddy,
+            None => wait_for_proxy(access, service, context).await?,
+        };
         let trusted = match &self.proxy {
             Some(proxy) => caddy.exclude_bridge(&proxy.trusted_proxies, cancel).await?,
             None => Vec::new(),
@@ -177,9 +182,6 @@ async fn wait_for_proxy(
     service: &Service,
     context: Context<'_>,
 ) -> Result<Caddy, ClusterError> {
-    if let Some(caddy) = Caddy::find(access, context.cancel).await? {
-        return Ok(caddy);
-    }
     let broken = access.services().converge_all(std::slice::from_ref(&service.id), context).await?;
     if !broken.is_empty() {
         return Err(ClusterError::SeveralNotConverged(broken));

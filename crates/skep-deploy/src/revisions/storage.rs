@@ -74,8 +74,7 @@ async fn run_on_managers(
     let find = |id: &NodeId| directories.iter().find(|(own, _)| *own == id).map(|(_, path)| *path);
     let run = async |node: &NodeEngine| {
         let Some(directory) = find(&node.id) else { return Ok(None) };
-        let guest = access.log_in(node, cancel).await?;
-        Ok(Some(Box::pin(guest.run(&build(directory).as_root(), cancel)).await?.stdout))
+        Ok(Some(access.run_query(node, &build(directory).as_root(), cancel).await?.stdout))
     };
     let answers = access.ask_nodes(cancel, run).await?;
     let outputs = Vec::from_iter(answers.answered.into_iter().filter_map(|(_, output)| output));

@@ -101,7 +101,8 @@ impl Rollout {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
-        let Self { deployment, access, plan, .. } = self;
+        let Self { deployment, plan, .. } = self;
+        let (_observation, access) = &self.access.observe(&[]);
         let options = &deployment.options;
         let ObservedStack { mut history, running, mut unhealthy, unchecked } =
             ObservedStack::read(access, &plan.stack, now, cancel).await?;

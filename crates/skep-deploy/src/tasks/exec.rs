@@ -64,7 +64,7 @@ impl TaskContainer {
         mut config: Value,
         cancel: &CancellationToken,
     ) -> Result<Exited, ClusterError> {
-        let engine = &self.node.engine;
+        let engine = &self.node.engine.unobserved();
         // The response ends with the command only if a stream is attached.
         config["AttachStdout"] = true.into();
         config["AttachStderr"] = true.into();

@@ -9,7 +9,7 @@ use ipnet::Ipv4Net;
 use skep_access::ClusterRecord;
 use skep_guest::{
     Command, Guest, GuestError,
-    adopt::drift::{HostSetup, inspect_beside},
+    adopt::drift::{HostSetup, build_inspection},
     data_root::FIND_DATA,
 };
 use skep_node::NODE_DIRECTORY;
@@ -53,16 +53,26 @@ impl Inspection {
         guest: &Guest,
         cancel: &CancellationToken,
     ) -> Result<HostNetwork, GuestError> {
+        Ok(self.parse(&guest.run(&self.to_command(), cancel).await?.text()))
+    }
+
+    /// Returns the script that asks a host.
+    #[doc(hidden)]
+    pub fn to_command(&self) -> Command {
         let what = "inspecting its network";
         let script =
             format!("root={FIND_DATA}program={NODE_DIRECTORY}/skep-node{FIND_PROGRAM}{INSPECT}");
         let arguments = [self.tests_esp.to_string()].into_iter().chain(self.nodes.clone());
-        if self.reads_setup {
-            let (setup, text) = inspect_beside(guest, what, &script, arguments, cancel).await?;
-            return Ok(HostNetwork { setup: Some(setup), ..HostNetwork::parse(&text) });
+        match self.reads_setup {
+            true => build_inspection(what, &script, arguments),
+            false => Command::script(what, script).args(arguments).as_root(),
         }
-        let inspect = Command::script(what, script).args(arguments);
-        Ok(HostNetwork::parse(&guest.run(&inspect.as_root(), cancel).await?.text()))
+    }
+
+    /// Reads the output of that script.
+    pub(super) fn parse(&self, text: &str) -> HostNetwork {
+        let setup = self.reads_setup.then(|| HostSetup::parse(text));
+        HostNetwork { setup, ..HostNetwork::parse(text) }
     }
 }
 

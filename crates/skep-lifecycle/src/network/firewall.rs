@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use skep_access::{
     Cluster, ClusterError,
     connect::answers::{self, Answer},
+    connect::observation::{Observation, Queries},
     state::survey::survey,
     store::network::NetworkSettings,
 };
@@ -138,6 +139,11 @@ impl FirewallUpdate {
         cluster: &Cluster,
         Context { events, cancel, .. }: Context<'_>,
     ) -> Result<NetworkState, ClusterError> {
+        let inspection = Inspection::new(cluster.record(), false);
+        let observation = Observation::begin(cluster.home());
+        observation.ask_early(cluster, Queries::NETWORK);
+        observation.run_early(cluster, [inspection.to_command()]);
+        let cluster = &observation.include(cluster);
         let swarm =
             async { SwarmNetwork::observe(&cluster.manager(cancel).await?.0, cancel).await };
         let swarm = match Box::pin(swarm).await {
@@ -165,7 +171,6 @@ impl FirewallUpdate {
             .iter()
             .filter(|one| down.iter().any(|node| one.node.as_ref() == Some(&node.id)));
         skipped.extend(machines.map(|machine| machine.name.clone()));
-        let inspection = Inspection::new(cluster.record(), false);
         let mut state = NetworkState::observe_hosts(cluster, &inspection, &skipped, cancel).await;
         state.swarm = swarm;
         if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(state) }

@@ -11,8 +11,8 @@ use ipnet::Ipv4Net;
 use serde::Deserialize as _;
 use serde_json::Value;
 use skep_access::{
-    Cluster, ClusterError, ClusterRecord, MachineRecord, error::with_causes,
-    store::network::NetworkSettings,
+    Cluster, ClusterError, ClusterRecord, MachineRecord, connect::observation::Observation,
+    error::with_causes, store::network::NetworkSettings,
 };
 use skep_context::scaled;
 use skep_engine::Engine;
@@ -96,6 +96,8 @@ impl NetworkState {
         skipped: &[MachineName],
         cancel: &CancellationToken,
     ) -> Self {
+        let observation = Observation::begin(cluster.home());
+        let cluster = &observation.include(cluster);
         let machines = cluster.record().machines.iter().filter(|one| !skipped.contains(&one.name));
         let each = machines.map(|machine| async move {
             (machine, observe_host(cluster, machine, inspection, cancel).await)
@@ -269,15 +271,20 @@ async fn observe_host(
     cancel: &CancellationToken,
 ) -> Result<(HostNetwork, Option<Vec<Value>>), ClusterError> {
     let within = scaled(HOST_TIMEOUT);
-    let login = timeout(within, Box::pin(cluster.guest(machine, cancel))).await;
-    let guest = login.map_err(|_elapsed| ClusterError::Silent { within })??;
+    let login = async {
+        let login = timeout(within, Box::pin(cluster.guest(machine, cancel))).await;
+        login.map_err(|_elapsed| ClusterError::Silent { within })?
+    };
+    let command = inspection.to_command();
+    let script = Box::pin(cluster.run_query(machine, &command, cancel));
     let containers = timeout(within, async {
         let engine = Box::pin(cluster.engine(machine, cancel)).await?;
         Ok::<_, ClusterError>(engine.get_json("/containers/json", &[], cancel).await?)
     });
-    let (host, containers) = tokio::join!(inspection.run(&guest, cancel), containers);
     // A host whose engine is down still needs its rules.
-    Ok((host?, containers.ok().and_then(Result::ok)))
+    let containers = async { Ok(containers.await.ok().and_then(Result::ok)) };
+    let (_, output, containers) = tokio::try_join!(login, script, containers)?;
+    Ok((inspection.parse(&output.text()), containers))
 }
 
 fn find_refusal(machine: &MachineRecord, error: &ClusterError) -> Option<Finding> {
