@@ -1,28 +1,33 @@
 //! Images on the machines' engines without a registry: from the host's engine or an archive, read once, and sent in
 //! parallel to all machines that lack them.
 //!
-//! The slowest machine sets the pace, so only a few pieces are in memory at a time. A machine that fails, or accepts no
-//! data for a minute, is skipped, and the others continue.
+//! Only a few pieces are in memory at a time: the slowest local machine sets the pace, and existing hosts read a compressed
+//! temporary file. A machine that fails, or accepts no data for too long, is skipped, and the others continue.
 
 pub mod archive;
 mod delivery;
 mod distribute;
+mod download;
 mod format;
 mod found;
 mod input;
 mod layers;
 mod listing;
+mod meter;
 mod names;
 mod oci_index;
 mod program;
 mod prune;
 pub mod push;
 mod reading;
+mod recipient;
 mod refusals;
 mod services;
 mod source;
+mod spool;
 mod tar_filter;
 mod transfer;
+mod upload;
 
 use std::collections::HashMap;
 

@@ -20,7 +20,7 @@ const BARE: [&str; 9] = [
 ];
 
 /// Exceptions, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 11] = [
+const EXCEPTIONS: [(&str, &str, &str); 14] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
@@ -30,6 +30,13 @@ const EXCEPTIONS: [(&str, &str, &str); 11] = [
         "crates/skep-deploy/src/node_program/installation.rs",
         ".take(MAX_PROGRAM",
         "a stream with a limit",
+    ),
+    ("crates/skep-deploy/src/images/download.rs", ".take(PIECE_SIZE", "one piece of an archive"),
+    ("crates/skep-guest/src/adopt/team.rs", "output.read_line(", "the caller limits the stream"),
+    (
+        "crates/skep-guest/src/busy.rs",
+        "File::open(locate_mark",
+        "skep's own file, to test its lock",
     ),
     ("crates/skep-deploy/build.rs", "", "it reads skep's own source"),
     ("crates/skep-data/src/volumes/data.rs", "File::open(archive)", "streamed, and may be a pipe"),

@@ -4,7 +4,7 @@ use std::{collections::HashSet, fmt::Display, sync::Arc};
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use skep_access::{ClusterError, error::with_causes};
+use skep_access::{ClusterError, connect::hosts::Uplink, error::with_causes};
 use skep_context::Context;
 use skep_engine::{EngineError, image::ImageStore};
 use skep_model::Span;
@@ -12,11 +12,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ImageSource, Node,
-    distribute::{Load, Recipient, send_to_engines, to_source_error},
+    distribute::send_to_engines,
     layers,
     names::is_same,
     oci_index::IndexedImage,
-    reading::LayerPaths,
+    reading::{LayerPaths, Reading},
+    recipient::{Load, Recipient, to_source_error},
+    upload::upload_to_hosts,
 };
 
 /// Loads the images of `source` on nodes, and returns the result of each. After a failure, its names have not moved.
@@ -45,23 +47,50 @@ pub(super) async fn deliver(
     for (((_, node), step), spared) in nodes.iter().zip(&steps).zip(&spared) {
         recipients.push(Recipient { node, step, without: paths.select(spared) });
     }
+    // An existing host keeps the layers of the first attempt, so it gets only the others in the second one.
+    let others = Vec::from_iter(spared.iter().map(|spared| paths.select_others(spared)));
     let excerpt =
         paths.into_excerpt(|path| recipients.iter().any(|one| !one.without.contains(path)));
-    let mut loads = Box::pin(send_to_engines(source, excerpt, &recipients, cancel)).await;
-
-    let checks = recipients.iter().zip(&loads).map(|(one, load)| lacks_layers(one, load, cancel));
-    let lacking = join_all(checks).await;
-    let places: Vec<_> = (0..nodes.len()).filter(|place| lacking[*place]).collect();
-    let in_full = |place: &usize| Recipient { without: HashSet::new(), ..recipients[*place] };
-    let again: Vec<_> = places.iter().map(in_full).collect();
-    let repeated = Box::pin(send_to_engines(source, None, &again, cancel)).await;
-    for (place, load) in places.into_iter().zip(repeated) {
-        loads[place].result = load.result;
+    let mut loads = Box::pin(send_archive(source, excerpt, &recipients, cancel)).await;
+    let mut places = Vec::from_iter(0..nodes.len());
+    for is_last in [false, true] {
+        let checks = places.iter().map(|&one| lacks_layers(&recipients[one], &loads[one], cancel));
+        let mut lacking = join_all(Vec::from_iter(checks)).await.into_iter();
+        places.retain(|_| lacking.next().unwrap_or(false));
+        for &place in &places {
+            let recipient = &mut recipients[place];
+            let is_partial = !is_last && find_uplink(recipient).is_some();
+            recipient.without = if is_partial { others[place].clone() } else { HashSet::new() };
+        }
+        let again = Vec::from_iter(places.iter().map(|&place| recipients[place].clone()));
+        let repeated = Box::pin(send_archive(source, None, &again, cancel)).await;
+        for (&place, load) in places.iter().zip(repeated) {
+            loads[place].result = load.result;
+        }
     }
 
     let each = nodes.iter().zip(loads).map(|((_, node), load)| finish(node, load, cancel));
     let results = join_all(each).await;
     steps.into_iter().zip(results).map(|(step, result)| step.end_with(result)).collect()
+}
+
+/// Compresses the archive for existing hosts. For local machines, that would take longer than it saves.
+async fn send_archive(
+    source: &ImageSource,
+    excerpt: Option<Reading<'_>>,
+    recipients: &[Recipient<'_>],
+    cancel: &CancellationToken,
+) -> Vec<Load> {
+    match recipients.iter().find_map(find_uplink) {
+        Some(uplink) => {
+            upload_to_hosts(source, excerpt, recipients, &uplink.directory, cancel).await
+        }
+        None => send_to_engines(source, excerpt, recipients, cancel).await,
+    }
+}
+
+fn find_uplink<'a>(recipient: &Recipient<'a>) -> Option<&'a Uplink> {
+    recipient.node.engine.find_resource()
 }
 
 /// Returns the IDs of the layers that a node has.

@@ -1,32 +1,26 @@
-//! Sends one archive, which is read once, to several engines in parallel.
+//! Sends one archive, which is read once, to several engines of local machines in parallel.
 
 use std::{
-    collections::HashSet,
     io,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{future::join_all, stream};
-use skep_access::{ClusterError, error::image::ImageError};
+use skep_access::error::image::ImageError;
 use skep_context::scaled;
-use skep_engine::{
-    Engine,
-    image::{Bytes, ImageStore},
-};
+use skep_engine::image::Bytes;
 use skep_model::Span;
 use tokio::{
-    sync::mpsc::{Receiver, Sender, channel},
+    sync::mpsc::{Sender, channel},
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Node,
-    oci_index::{IndexedImage, write_index},
     reading::Reading,
+    recipient::{Load, NodeArchive, Recipient, load_stream, to_source_error},
     source::ImageSource,
-    tar_filter::TarFilter,
 };
 
 /// The maximum number of queued pieces for one engine.
@@ -35,26 +29,7 @@ const AHEAD: usize = 8;
 /// The time limit for an engine to accept a piece.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time limit for an engine after the last piece.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(600);
-
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A node that gets an archive.
-pub(super) struct Recipient<'a> {
-    pub(super) node: &'a Node,
-    /// Shows the progress.
-    pub(super) step: &'a Span,
-    /// The files that it does not get.
-    pub(super) without: HashSet<String>,
-}
-
-/// What an engine has done with an archive.
-pub(super) struct Load {
-    pub(super) result: Result<(), ClusterError>,
-    /// The images that containerd's store has received, which have no names yet.
-    pub(super) images: Vec<IndexedImage>,
-}
 
 /// Sends the archive of `source`, or else an `excerpt` of it, and returns the result of each recipient.
 pub(super) async fn send_to_engines(
@@ -69,23 +44,20 @@ pub(super) async fn send_to_engines(
     let all_sent = CancellationToken::new();
     let mut lanes = Vec::new();
     let mut loads = Vec::new();
-    for Recipient { node, step, without } in recipients {
+    for recipient in recipients {
         let (pieces, taken) = channel(AHEAD);
+        let taken = stream::unfold(taken, async |mut taken| Some((taken.recv().await?, taken)));
         let abandoned = cancel.child_token();
-        loads.push(load_stream(&node.engine, taken, abandoned.clone(), &all_sent));
-        let filter = TarFilter::new(without.clone());
         lanes.push(Lane {
-            node,
-            step,
-            filter: if node.store == ImageStore::Containerd {
-                filter.without_end()
-            } else {
-                filter
-            },
-            images: Vec::new(),
+            step: recipient.step,
+            archive: NodeArchive::new(recipient),
             pieces: Some(pieces),
             stalled: false,
-            abandoned,
+            abandoned: abandoned.clone(),
+        });
+        let all_sent = &all_sent;
+        loads.push(async move {
+            load_stream(&recipient.node.engine, Box::pin(taken), all_sent, &abandoned).await
         });
     }
     let feeding = async {
@@ -98,7 +70,6 @@ pub(super) async fn send_to_engines(
                 .await;
         }
         lanes.iter_mut().for_each(|lane| lane.pieces = None);
-        // From now on, no accepted piece shows that an engine still works, so its time is limited.
         all_sent.cancel();
         fed
     };
@@ -112,24 +83,14 @@ pub(super) async fn send_to_engines(
             }
             (Ok(()), loaded) => loaded,
         };
-        Load { result, images: lane.images }
+        Load { result, images: lane.archive.images }
     });
     ended.collect()
 }
 
-/// Returns the error of one recipient after a failure of the source.
-pub(super) fn to_source_error(error: &Arc<ImageError>) -> ClusterError {
-    match error.is_cancelled() {
-        true => ClusterError::Cancelled,
-        false => ImageError::Source(error.clone()).into(),
-    }
-}
-
 struct Lane<'a> {
-    node: &'a Node,
     step: &'a Span,
-    filter: TarFilter,
-    images: Vec<IndexedImage>,
+    archive: NodeArchive<'a>,
     /// `None` once nothing more is sent.
     pieces: Option<Sender<io::Result<Bytes>>>,
     stalled: bool,
@@ -139,23 +100,20 @@ struct Lane<'a> {
 impl Lane<'_> {
     /// Sends the parts of a piece that the engine needs.
     async fn pass(&mut self, piece: Bytes) {
-        for part in self.filter.pass(piece) {
+        for part in self.archive.pass(piece) {
             self.send(Ok(part)).await;
         }
     }
 
     /// Sends the end of the archive.
     async fn end(&mut self, source: &ImageSource) {
-        if let Some(rest) = self.filter.end() {
-            self.send(Ok(rest)).await;
-        }
-        if self.node.store == ImageStore::Containerd {
-            let index = write_index(source, self.filter.listing(), &self.node.images);
-            let tail = index.map(|(tail, images)| {
-                self.images = images;
-                tail.into()
-            });
-            self.send(tail).await;
+        match self.archive.end(source) {
+            Ok(parts) => {
+                for part in parts {
+                    self.send(Ok(part)).await;
+                }
+            }
+            Err(error) => self.send(Err(error)).await,
         }
         self.step.progress("unpacking");
     }
@@ -176,24 +134,6 @@ impl Lane<'_> {
     }
 }
 
-/// Loads an archive into an engine while its pieces arrive.
-async fn load_stream(
-    engine: &Engine,
-    taken: Receiver<io::Result<Bytes>>,
-    abandoned: CancellationToken,
-    all_sent: &CancellationToken,
-) -> Result<(), ClusterError> {
-    let pieces = stream::unfold(taken, async |mut taken| Some((taken.recv().await?, taken)));
-    let too_long = async {
-        all_sent.cancelled().await;
-        tokio::time::sleep(scaled(FINISH_TIMEOUT)).await;
-    };
-    tokio::select! {
-        loaded = engine.load_images(Box::pin(pieces), &abandoned) => Ok(loaded?),
-        () = too_long => Err(ImageError::Endless { within: scaled(FINISH_TIMEOUT) }.into()),
-    }
-}
-
 /// Reads the source, and sends each piece to all engines before reading the next one.
 async fn feed_lanes(
     source: &ImageSource,
@@ -201,10 +141,7 @@ async fn feed_lanes(
     lanes: &mut [Lane<'_>],
     cancel: &CancellationToken,
 ) -> Result<(), ImageError> {
-    let mut reading = match excerpt {
-        Some(excerpt) => excerpt,
-        None => Reading::begin(source, cancel).await?,
-    };
+    let mut reading = Reading::begin_unless(excerpt, source, cancel).await?;
     let total = source.size();
     let mut sent = 0;
     let mut shown = Instant::now();

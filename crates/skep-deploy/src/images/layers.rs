@@ -11,9 +11,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::digests::content_digest;
 
-/// The number of images that are inspected in parallel.
-const AT_ONCE: usize = 8;
-
 /// A layer of an image in an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layer {
@@ -35,7 +32,8 @@ pub(super) async fn of_engine(
     cancel: &CancellationToken,
 ) -> Result<Vec<Vec<String>>, EngineError> {
     let asked: Vec<_> = images.iter().map(|image| engine.image(&image.id, cancel)).collect();
-    let found = stream::iter(asked).buffer_unordered(AT_ONCE).try_collect::<Vec<_>>().await?;
+    let found =
+        stream::iter(asked).buffer_unordered(engine.concurrency()).try_collect::<Vec<_>>().await?;
     Ok(found.into_iter().flatten().map(|image| image.root_fs.layers).collect())
 }
 

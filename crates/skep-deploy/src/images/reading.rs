@@ -13,7 +13,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{ImageSource, format::Manifest, layers::Layer, tar_filter::TarFilter};
+use super::{
+    ImageSource, download::Export, format::Manifest, layers::Layer, tar_filter::TarFilter,
+};
 
 /// The size of the pieces that are read from a file.
 const PIECE: usize = 256 << 10;
@@ -77,6 +79,12 @@ impl LayerPaths {
         layers.map(|layer| layer.path.clone()).collect()
     }
 
+    /// Returns the paths of the other layers.
+    pub(super) fn select_others(&self, ids: &HashSet<String>) -> HashSet<String> {
+        let layers = self.layers.iter().filter(|layer| !ids.contains(&layer.id));
+        layers.map(|layer| layer.path.clone()).collect()
+    }
+
     /// Returns the archive from memory, if that has all files that are needed.
     pub(super) fn into_excerpt(self, is_needed: impl Fn(&str) -> bool) -> Option<Reading<'static>> {
         let (kept, omitted) = self.excerpt?;
@@ -93,19 +101,35 @@ fn has_unknown_path(source: &ImageSource, spared: &[HashSet<String>]) -> bool {
 
 pub(super) enum Reading<'a> {
     Host(EngineStream),
+    Download(Box<Export>),
     Memory(vec::IntoIter<Bytes>),
     File { path: &'a Path, file: Take<File>, tail: &'a [u8] },
 }
 
 impl<'a> Reading<'a> {
-    pub(super) async fn begin(
+    /// Returns the `excerpt` if there is one, and otherwise begins to read the source.
+    pub(super) async fn begin_unless(
+        excerpt: Option<Self>,
+        source: &'a ImageSource,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ImageError> {
+        match excerpt {
+            Some(excerpt) => Ok(excerpt),
+            None => Self::begin(source, cancel).await,
+        }
+    }
+
+    async fn begin(
         source: &'a ImageSource,
         cancel: &CancellationToken,
     ) -> Result<Self, ImageError> {
         match source {
-            ImageSource::Host(host) => {
-                Ok(Self::Host(host.engine.save_image(&host.name, cancel).await?))
-            }
+            ImageSource::Host(host) => match host.download(cancel).await? {
+                Some(download) => {
+                    Ok(Self::Download(download.open().map_err(download_error)?.into()))
+                }
+                None => Ok(Self::Host(host.engine.save_image(&host.name, cancel).await?)),
+            },
             ImageSource::File(archive) => {
                 let unread = |source| read_error(&archive.path, source);
                 // The clone shares its position with the file, so there is only one reader at a time.
@@ -120,6 +144,7 @@ impl<'a> Reading<'a> {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ImageError> {
         match self {
             Self::Host(stream) => Ok(stream.next().await?),
+            Self::Download(export) => export.next().await.map_err(download_error),
             Self::Memory(pieces) => Ok(pieces.next()),
             Self::File { path, file, tail } => {
                 let mut piece = Vec::with_capacity(PIECE);
@@ -136,6 +161,10 @@ impl<'a> Reading<'a> {
             }
         }
     }
+}
+
+fn download_error(source: io::Error) -> ImageError {
+    ImageError::Download(source.into())
 }
 
 fn read_error(path: &Path, source: io::Error) -> ImageError {

@@ -2,16 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
-use skep_access::{ClusterError, Home, error::image::ImageError};
+use skep_access::{ClusterError, Home, connect::hosts::Uplink, error::image::ImageError};
 use skep_context::Context;
 use skep_engine::{
     Engine,
     image::{Content, Image},
 };
+use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     archive::Archive,
+    download::Download,
     format::Blob,
     input::{self, Input, STDIN},
     layers::{Layer, as_saved},
@@ -36,6 +38,20 @@ pub struct HostImage {
     pub(super) name: String,
     image: Image,
     content: Content,
+    /// The export, once it has been fetched from an existing host.
+    download: OnceCell<Option<Download>>,
+}
+
+impl HostImage {
+    /// Returns the compressed export if the engine is on an existing host. It is fetched once.
+    pub(super) async fn download(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Option<&Download>, ImageError> {
+        let Some(uplink) = self.engine.find_resource::<Uplink>() else { return Ok(None) };
+        let fetch = || Download::fetch(uplink, &self.name, cancel);
+        Ok(self.download.get_or_try_init(fetch).await?.as_ref())
+    }
 }
 
 /// An image of a source, as a machine should have it.
@@ -212,5 +228,5 @@ pub(crate) async fn find_host_image(
     let tagged = text.rsplit('/').next().is_some_and(|last| last.contains(':'));
     let named = familiar_name(&if tagged { text.to_owned() } else { format!("{text}:latest") });
     let name = if image.repo_tags.contains(&named) { named } else { image.id.clone() };
-    Ok(HostImage { engine: engine.clone(), name, image, content })
+    Ok(HostImage { engine: engine.clone(), name, image, content, download: OnceCell::new() })
 }

@@ -1,10 +1,13 @@
 //! One archive for engines that accept it, reject it, or stop reading.
 
 use std::{
+    collections::HashSet,
     path::Path,
     sync::{Arc, Mutex},
 };
 
+use skep_access::ClusterError;
+use skep_engine::{Engine, image::ImageStore};
 use skep_model::{Events, MachineName};
 use tempfile::TempDir;
 use tokio::{
@@ -13,7 +16,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::images::archive::Archive;
+use crate::images::{Node, archive::Archive};
 
 /// How the fake engine handles an archive.
 #[derive(Debug, Clone, Copy)]
@@ -151,7 +154,7 @@ async fn ctrl_c_ends_it_though_an_engine_takes_nothing() {
 
 impl Archive {
     /// Returns an archive of which only the path and the length are known.
-    fn of(path: &Path, length: u64) -> Self {
+    pub(in crate::images) fn of(path: &Path, length: u64) -> Self {
         let file = Arc::new(std::fs::File::open(path).unwrap());
         Self {
             path: path.to_owned(),
