@@ -26,6 +26,8 @@ pub(crate) struct Guest {
     revisions: BTreeMap<String, String>,
     /// The line of its firewall's script that has the rules.
     pub(crate) firewall: Option<String>,
+    /// The record of a shared cluster.
+    shared_state: String,
     has_registry: bool,
     is_restart_due: bool,
     /// The process ID of the engine.
@@ -139,6 +141,13 @@ impl Guest {
                 self.revisions.insert(stack.clone(), input());
             }
 
+            "writing the cluster's state" => self.shared_state = input(),
+            "reading the cluster's state" => output.stdout = self.describe_sharing(),
+            "locking the cluster" => {
+                output.stdout = format!("locked \n{}\0", self.describe_sharing());
+            }
+            "checking the overlay network" => output.stdout = "checked".into(),
+
             "inspecting its network" => output
                 .stdout
                 .extend(self.firewall.iter().map(|line| format!("firewall {line}\nloaded"))),
@@ -152,6 +161,8 @@ impl Guest {
             "`grep`" => output.code = 1,
             "`cat`"
             | "checking the kernel"
+            | "reading the engine's log limit"
+            | "looking for the node program"
             | "saving the swarm's state"
             | "comparing the swarm's state"
             | "waiting for a Raft snapshot"
@@ -166,6 +177,12 @@ impl Guest {
             other => panic!("the simulation does not know: {other}"),
         }
         output
+    }
+
+    /// Returns the groups of the user, the owner of the host, and the state of its cluster.
+    fn describe_sharing(&self) -> String {
+        let owner = r#"{"store": "", "cluster": "demo", "machine": ""}"#;
+        format!("docker\0{owner}\0{}", self.shared_state)
     }
 }
 

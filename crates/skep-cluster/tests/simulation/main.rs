@@ -36,6 +36,7 @@ mod site;
 mod sizes;
 mod versions;
 mod volumes;
+mod waves;
 mod world;
 
 use std::{panic, thread};

@@ -70,6 +70,8 @@ struct State {
     delays: BTreeMap<MachineId, Duration>,
     /// All requests to engines so far.
     requests: Vec<String>,
+    /// The times at which requests and commands have arrived.
+    arrivals: BTreeSet<Instant>,
     effects: Vec<Effect>,
     /// The services that have run on no node after one of the effects.
     outages: BTreeSet<String>,
@@ -256,6 +258,12 @@ impl World {
             .count()
     }
 
+    /// Returns the number of waves since the last call. All answers take the same simulated time, so requests and commands
+    /// arrive together unless one has waited for the other.
+    pub(crate) fn take_waves(&self) -> usize {
+        std::mem::take(&mut self.lock().arrivals).len()
+    }
+
     /// Returns the name of the machine with this disk, if the disk exists.
     pub(crate) fn name_of(&self, host: &str) -> Option<MachineName> {
         Some(self.lock().machines.get(host)?.id.machine.clone())
@@ -421,6 +429,12 @@ impl Engines for World {
                 info["SystemTime"] = "2027-01-01T00:00:00Z".into();
                 (status, info)
             }
+            // A plan compares a secret by an update with an outdated version. No simulated secret changes.
+            _ if asked.request.starts_with("POST /secrets/")
+                && asked.request.ends_with("/update?version=1") =>
+            {
+                (500, json!({"message": "update out of sequence"}))
+            }
             request if request.contains(" /images/") => {
                 let mut state = self.lock();
                 images::answer(request, &mut state.machines.get_mut(&host).unwrap().guest.has_image)
@@ -439,6 +453,7 @@ impl Engines for World {
         };
         let mut state = self.lock();
         state.requests.push(asked.request);
+        state.arrivals.insert(Instant::now());
         let delay = state.delays.get(&state.machines[&host].id).copied().unwrap_or_default();
         Box::pin(async move {
             tokio::time::sleep(REQUEST_TIME + delay).await;
@@ -456,6 +471,10 @@ impl Machines for World {
         self.find(&access.control).is_ok_and(|host| self.runs_engine(&host))
     }
 
+    fn answers_before_input(&self, command: &Command) -> bool {
+        command.what() == "locking the cluster"
+    }
+
     fn run(&self, access: &Access, command: &Command) -> Running {
         let host = match self.find(&access.control) {
             Ok(host) => host,
@@ -464,6 +483,7 @@ impl Machines for World {
         };
         self.follow_tasks();
         let (mut state, mut effects) = (self.lock(), Vec::new());
+        state.arrivals.insert(Instant::now());
         let State { machines, manager_files, repository, .. } = &mut *state;
         let machine = machines.get_mut(&host).unwrap();
         let lag = machine.guest.clock_lag;
