@@ -1,6 +1,6 @@
 //! A connection to a machine.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use openssh::{Session, Stdio};
 use rustix::process::Pid;
@@ -28,6 +28,9 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for a machine's response through an existing master.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Timeout for a second attempt, after which the connection to an existing host counts as dead.
+const LAST_PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout for the SSH banner if the master did not respond.
 const BANNER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,21 +76,39 @@ impl Guest {
             ResumeOutcome::Nothing => None,
         };
         if silent.is_some() {
-            // If the machine is only slow, keep the master, because other commands may be using it.
-            let answer = cancel
-                .run_until_cancelled(probe_way(access, skep_context::scaled(BANNER_TIMEOUT)))
-                .await;
-            if let Err(obstacle) = answer.ok_or_else(|| Self::cancelled(access, "logging in"))? {
-                // The master of an existing host outlasts a long silence, and each query would wait for it meanwhile.
-                let is_dead = obstacle != Obstacle::NoBanner && !is_busy(access);
-                if login.reads_configuration() && is_dead {
-                    master::stop_one(login, cancel).await?;
-                }
-                return Err(Self::unreachable(access, obstacle, None));
-            }
+            let answer = cancel.run_until_cancelled(Box::pin(Self::probe_silent(login))).await;
+            answer
+                .ok_or_else(|| Self::cancelled(access, "logging in"))?
+                .map_err(|obstacle| Self::unreachable(access, obstacle, None))?;
         }
         master::start(login, silent, skep_context::scaled(LOGIN_TIMEOUT), cancel).await?;
         Ok(Self::of_login(login.clone()))
+    }
+
+    /// Probes a machine whose master has not responded. If the machine is only slow, it keeps the master, because other
+    /// commands may be using it.
+    async fn probe_silent(login: &Login) -> Result<(), Obstacle> {
+        let mut probe = pin!(probe_way(login, skep_context::scaled(BANNER_TIMEOUT)));
+        // The master of an existing host outlasts a long silence for the sake of transfers. Without a transfer, each query
+        // would only wait for it meanwhile.
+        let mut end_if_dead = pin!(async {
+            if login.reads_configuration()
+                && !is_busy(login)
+                && !Self::is_connected(login, skep_context::scaled(LAST_PING_TIMEOUT)).await
+            {
+                // The next login tries again.
+                let _ = master::stop_one(login, &CancellationToken::new()).await;
+            }
+        });
+        tokio::select! {
+            () = &mut end_if_dead => probe.await,
+            answer = &mut probe => {
+                if answer.is_err() {
+                    end_if_dead.await;
+                }
+                answer
+            }
+        }
     }
 
     /// Waits until a login succeeds, at most until the context's deadline. Retries a closed port
