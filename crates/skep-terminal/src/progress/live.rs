@@ -30,6 +30,9 @@ use super::{
 /// Shorter work is not shown.
 const MIN_SHOWN_DURATION: Duration = Duration::from_millis(300);
 
+/// The columns that the name of a step keeps beside its figures.
+const MIN_STEP_WIDTH: usize = 16;
+
 /// Maximum width of a machine's name. Longer names are truncated.
 const MAX_NAME_WIDTH: usize = 24;
 
@@ -182,10 +185,13 @@ impl Live {
             (Some(step), _) => {
                 let took = format_elapsed(now.saturating_duration_since(step.started));
                 line.push(self.spinner(now), |text| self.palette.cyan(text));
-                line.push(&format!("{name}{took:>7}  {}", step.name), str::to_owned);
-                line.push(&format_detail(&step.detail, step.percent), |text| {
-                    self.palette.dim(text)
-                });
+                line.push(&format!("{name}{took:>7}  "), str::to_owned);
+                let detail = format_detail(&step.detail, step.percent);
+                // The figures of a transfer matter more than the end of its name.
+                let reserved = step.percent.map_or(0, |_| detail.width());
+                let room = columns.saturating_sub(line.line.width + reserved);
+                line.push(&truncate(&step.name, room.max(MIN_STEP_WIDTH)), str::to_owned);
+                line.push(&detail, |text| self.palette.dim(text));
                 line.push(&self.format_estimate(step), |text| self.palette.dim(text));
             }
             (None, Some((step, ending, took))) => {

@@ -169,6 +169,17 @@ fn the_live_view_on_a_low_terminal() {
 }
 
 #[test]
+fn the_figures_of_an_upload_fit_beside_a_long_name() {
+    let terminal = Terminal::new((80, 24));
+    let mut stage = Stage::new(Mode::Live, PLAIN, terminal.clone());
+    let upload = stage.step("web1", "loading localhost:0/shop_worker:3f2a9c01b7de");
+    stage.detail(upload, "14.9 of 19.0 MB, 800 kB/s, 6 s left", Some((149, 190)));
+    stage.at(8000);
+    let screen = terminal.screen();
+    assert!(screen.contains("loading localhost") && screen.contains("6 s left (78 %)"), "{screen}");
+}
+
+#[test]
 fn plain_lines() {
     insta::assert_snapshot!(written(Mode::Plain));
 }
