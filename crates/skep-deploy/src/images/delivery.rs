@@ -34,7 +34,10 @@ pub(super) async fn deliver(
     let spared = join_all(nodes.iter().map(|(_, node)| list_spared(source, node, cancel))).await;
     let paths = match spared.iter().all(HashSet::is_empty) {
         true => Ok(LayerPaths::default()),
-        false => Box::pin(LayerPaths::find(source, &spared, cancel)).await,
+        false => {
+            steps.iter().for_each(|step| step.progress(source.describe_export()));
+            Box::pin(LayerPaths::find(source, &spared, cancel)).await
+        }
     };
     let paths = match paths.map_err(Arc::new) {
         Ok(paths) => paths,
@@ -47,8 +50,6 @@ pub(super) async fn deliver(
     for (((_, node), step), spared) in nodes.iter().zip(&steps).zip(&spared) {
         recipients.push(Recipient { node, step, without: paths.select(spared) });
     }
-    // An existing host keeps the layers of the first attempt, so it gets only the others in the second one.
-    let others = Vec::from_iter(spared.iter().map(|spared| paths.select_others(spared)));
     let excerpt =
         paths.into_excerpt(|path| recipients.iter().any(|one| !one.without.contains(path)));
     let mut loads = Box::pin(send_archive(source, excerpt, &recipients, cancel)).await;
@@ -59,8 +60,10 @@ pub(super) async fn deliver(
         places.retain(|_| lacking.next().unwrap_or(false));
         for &place in &places {
             let recipient = &mut recipients[place];
+            // A host usually keeps the layers of the first attempt, so the second one only has the others.
             let is_partial = !is_last && find_uplink(recipient).is_some();
-            recipient.without = if is_partial { others[place].clone() } else { HashSet::new() };
+            recipient.without =
+                if is_partial { loads[place].layers.clone() } else { HashSet::new() };
         }
         let again = Vec::from_iter(places.iter().map(|&place| recipients[place].clone()));
         let repeated = Box::pin(send_archive(source, None, &again, cancel)).await;

@@ -83,7 +83,7 @@ pub(super) async fn send_to_engines(
             }
             (Ok(()), loaded) => loaded,
         };
-        Load { result, images: lane.archive.images }
+        lane.archive.into_load(result)
     });
     ended.collect()
 }

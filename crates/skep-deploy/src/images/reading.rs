@@ -13,9 +13,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    ImageSource, download::Export, format::Manifest, layers::Layer, tar_filter::TarFilter,
-};
+use super::{ImageSource, download::Export, layers::Layer, tar_filter::TarFilter};
 
 /// The size of the pieces that are read from a file.
 const PIECE: usize = 256 << 10;
@@ -63,10 +61,7 @@ impl LayerPaths {
         }
         kept.extend(filter.end());
         let listing = filter.into_listing();
-        // Without a manifest everything is sent, and the receiving engine reports the reason.
-        let manifests: Vec<Manifest> =
-            serde_json::from_slice(&listing.manifest).unwrap_or_default();
-        let paths = manifests.into_iter().take(1).flat_map(|manifest| manifest.layers);
+        let paths = listing.parse_manifests().into_iter().take(1).flat_map(|one| one.layers);
         let ids = source.images().into_iter().flatten();
         let layers = ids.zip(paths).map(|(id, path)| Layer { id: id.into(), path }).collect();
         // The index for an older export needs the sizes of all layers, which an excerpt lacks.
@@ -76,12 +71,6 @@ impl LayerPaths {
     /// Returns the paths of the layers with these IDs.
     pub(super) fn select(&self, ids: &HashSet<String>) -> HashSet<String> {
         let layers = self.layers.iter().filter(|layer| ids.contains(&layer.id));
-        layers.map(|layer| layer.path.clone()).collect()
-    }
-
-    /// Returns the paths of the other layers.
-    pub(super) fn select_others(&self, ids: &HashSet<String>) -> HashSet<String> {
-        let layers = self.layers.iter().filter(|layer| !ids.contains(&layer.id));
         layers.map(|layer| layer.path.clone()).collect()
     }
 

@@ -32,10 +32,13 @@ pub(super) struct Recipient<'a> {
 }
 
 /// What an engine has done with an archive.
+#[derive(Debug)]
 pub(super) struct Load {
     pub(super) result: Result<(), ClusterError>,
     /// The images that containerd's store has received, which have no names yet.
     pub(super) images: Vec<IndexedImage>,
+    /// The paths of the layers that containerd's store has received.
+    pub(super) layers: HashSet<String>,
 }
 
 /// Turns the archive of a source into the archive of one recipient.
@@ -43,7 +46,7 @@ pub(super) struct NodeArchive<'a> {
     node: &'a Node,
     filter: TarFilter,
     /// The images of the index that [`end`](Self::end) has written.
-    pub(super) images: Vec<IndexedImage>,
+    images: Vec<IndexedImage>,
 }
 
 impl<'a> NodeArchive<'a> {
@@ -68,6 +71,15 @@ impl<'a> NodeArchive<'a> {
             parts.push(tail.into());
         }
         Ok(parts)
+    }
+
+    /// Returns the engine's `result` with the content of the archive.
+    pub(super) fn into_load(self, result: Result<(), ClusterError>) -> Load {
+        let listing = self.filter.into_listing();
+        let mut layers =
+            HashSet::from_iter(listing.parse_manifests().into_iter().flat_map(|one| one.layers));
+        layers.retain(|path| !listing.omitted.contains(path));
+        Load { result, images: self.images, layers }
     }
 }
 

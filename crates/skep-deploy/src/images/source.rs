@@ -135,6 +135,17 @@ impl ImageSource {
         }
     }
 
+    /// Returns the progress of a transfer while the source has not delivered its first bytes.
+    pub(super) fn describe_export(&self) -> &'static str {
+        match self {
+            ImageSource::Host(host) if host.engine.find_resource::<Uplink>().is_some() => {
+                "downloading from the host that has it"
+            }
+            ImageSource::Host(_) => "exporting",
+            ImageSource::File(_) => "reading",
+        }
+    }
+
     /// Returns the number of bytes to send; an estimate for an image of the host's engine.
     pub(super) fn size(&self) -> u64 {
         match self {

@@ -11,6 +11,8 @@ use std::{
 use skep_engine::image::Bytes;
 use tar::{Header, PaxExtensions};
 
+use super::format::Manifest;
+
 const BLOCK: usize = 512;
 
 /// The maximum content of a header that is kept, in bytes. After a longer one, everything passes.
@@ -28,6 +30,13 @@ pub(super) struct Listing {
     pub(super) manifest: Vec<u8>,
     /// The content of `index.json`.
     pub(super) index: Vec<u8>,
+}
+
+impl Listing {
+    /// Returns the entries of `manifest.json`. Without one, the receiving engine reports the reason.
+    pub(super) fn parse_manifests(&self) -> Vec<Manifest> {
+        serde_json::from_slice(&self.manifest).unwrap_or_default()
+    }
 }
 
 /// Takes a tar archive in pieces of any length, and returns it without some of its files.

@@ -92,7 +92,7 @@ pub(super) async fn upload_to_hosts(
         let (parts, queued) = unbounded_channel();
         let counters = Arc::new(Counters::default());
         let pieces = read_queue(queued, spool.clone(), counters.clone());
-        uploads.push(upload(recipient, pieces, counters.clone(), cancel));
+        uploads.push(upload(recipient, pieces, counters.clone(), source.describe_export(), cancel));
         queues.push(Queue { parts, counters });
     }
     let mut archives = Vec::from_iter(recipients.iter().map(NodeArchive::new));
@@ -115,12 +115,12 @@ pub(super) async fn upload_to_hosts(
         results = &mut uploads => results,
     };
     let loads = results.into_iter().zip(archives);
-    loads.map(|(result, archive)| Load { result, images: archive.images }).collect()
+    loads.map(|(result, archive)| archive.into_load(result)).collect()
 }
 
 fn fail_all(recipients: &[Recipient<'_>], error: ImageError) -> Vec<Load> {
     let error = Arc::new(error);
-    let fail = |_| Load { result: Err(to_source_error(&error)), images: Vec::new() };
+    let fail = |one| NodeArchive::new(one).into_load(Err(to_source_error(&error)));
     recipients.iter().map(fail).collect()
 }
 
@@ -219,23 +219,30 @@ fn split_member(member: &Bytes) -> Pieces {
     Box::pin(stream::iter(Vec::from_iter(pieces)))
 }
 
-/// Loads an archive into the engine of one host, and shows the progress.
+/// Loads an archive into the engine of one host, and shows the progress. `preparation` is shown until the first part.
 async fn upload(
     recipient: &Recipient<'_>,
     pieces: Pieces,
     counters: Arc<Counters>,
+    preparation: &str,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let engine = &recipient.node.engine;
     let _mark = engine.find_resource::<Uplink>().map(|uplink| BusyMark::set(&uplink.access));
     tokio::select! {
-        loaded = load_stream(engine, pieces, &counters.all_sent, cancel) => loaded,
-        stalled = follow_progress(recipient, &counters) => Err(stalled.into()),
+           loaded = load_stream(engine, pieces, &counters.all_sent, cancel) => {
+    loaded.map_err(|error| if error.is_cancelled() { ClusterError::Cancelled } else { error })
     }
+           stalled = follow_progress(recipient, &counters, preparation) => Err(stalled.into()),
+       }
 }
 
 /// Shows the progress. It only returns if the host accepts no data for too long.
-async fn follow_progress(recipient: &Recipient<'_>, counters: &Counters) -> ImageError {
+async fn follow_progress(
+    recipient: &Recipient<'_>,
+    counters: &Counters,
+    preparation: &str,
+) -> ImageError {
     let within = scaled(STALL_TIMEOUT);
     let mut meter = Meter::default();
     let mut ticks = interval(PROGRESS_INTERVAL);
@@ -254,13 +261,16 @@ async fn follow_progress(recipient: &Recipient<'_>, counters: &Counters) -> Imag
             true => {
                 recipient.step.progress_of(meter.describe(now, sent, Some(queued)), sent, queued);
             }
-            false if queued == 0 => {}
+            false if queued == 0 => recipient.step.progress(preparation),
             false => recipient.step.progress(meter.describe(now, sent, None)),
         }
         ticks.tick().await;
     }
-    recipient.step.progress("unpacking");
-    std::future::pending().await
+    // A log only shows some of the reports, so a single one could go unseen.
+    loop {
+        recipient.step.progress("unpacking");
+        ticks.tick().await;
+    }
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::json;
-use skep_access::ClusterError;
+use skep_access::{ClusterError, connect::hosts::Uplink};
 use skep_model::Span;
 use skep_process::{ProcessError, Program, platform::find_memory_directory};
 use skep_read::limit;
@@ -47,12 +47,15 @@ impl ImageBuild {
             let pull = cli.docker.clone().arg("pull").args(&platform).args(["--", image]);
             self.run_docker(pull, step, cancel).await?;
         }
+        // The classic builder gets the whole context each time, and BuildKit only the files that have changed.
+        let is_distant = builder.engine.find_resource::<Uplink>().is_some();
         // A builder in a container keeps its results to itself.
         let mut docker = cli
             .docker
             .clone()
             .args(["build", "--force-rm"])
             .args(cli.has_buildx.then_some("--load"))
+            .args((is_distant && !cli.has_buildx).then_some("--compress"))
             .args(&platform);
         let options = tags.iter().map(|tag| ("tag", *tag)).chain(self.list_options());
         docker = docker.args(options.map(|(name, value)| format!("--{name}={value}")));
