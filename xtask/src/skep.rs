@@ -21,7 +21,7 @@ pub(crate) enum Profile {
 const DEV: [&str; 2] = ["--workspace", "--bins"];
 
 /// `skep`, and the examples that tests run.
-const TESTS: [&str; 18] = [
+const TESTS: [&str; 20] = [
     "--workspace",
     "--bins",
     "--example",
@@ -40,6 +40,8 @@ const TESTS: [&str; 18] = [
     "install_certificates",
     "--example",
     "apply_file",
+    "--example",
+    "distant",
 ];
 
 /// Only `skep`, with its own features.

@@ -175,6 +175,7 @@ fn main() -> ExitCode {
         backups_have_volumes_that_belong_together,
         edits_cost_no_data,
         debian_12_gets_its_engine,
+        distant_hosts_get_each_layer_once,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

@@ -50,6 +50,7 @@ const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
 const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
 const CHANGEOVER: &str = include_str!("../../fixtures/sessions/changeover.md");
 const NODE_PROGRAM: &str = include_str!("../../fixtures/sessions/node-program.md");
+const DISTANCE: &str = include_str!("../../fixtures/sessions/distance.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 /// The page has a table for S3, which no test can reach.
@@ -211,6 +212,13 @@ pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
 
 pub(crate) fn changes_of_an_admin_are_repaired() {
     on_three_hosts(|_, _, as_ann, _| as_ann.follow(ADMIN));
+}
+
+pub(crate) fn distant_hosts_get_each_layer_once() {
+    on_three_hosts(|lab, _, as_ann, _| {
+        give_web3_containerds_store(lab);
+        as_ann.follow(DISTANCE);
+    });
 }
 
 pub(crate) fn strangers_reach_only_public_ports() {
