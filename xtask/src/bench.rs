@@ -7,6 +7,7 @@
 mod backups;
 mod certificates;
 mod develop;
+mod distance;
 mod docker_machine;
 mod figures;
 mod images;
@@ -77,6 +78,8 @@ enum Subject {
     Develop,
     /// A second store, and updates through the proxy
     Production,
+    /// Hosts that are far away, behind a slow uplink
+    Distance,
     /// Backup, restore and recovery
     Recovery,
     /// Off-site backups with restic
@@ -131,6 +134,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Plan => Some(bench.plan(runs).await),
         Subject::Develop => Some(bench.develop(runs).await),
         Subject::Production => Some(bench.measure_production(runs).await),
+        Subject::Distance => Some(bench.measure_distance(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Backups => Some(bench.measure_backups(runs).await),
         Subject::Replacement => Some(bench.measure_replacement(runs).await),
@@ -194,6 +198,7 @@ impl Bench<'_> {
             self.remove_all().await?;
             figures.extend(self.develop(runs).await?);
             figures.extend(self.measure_production(runs).await?);
+            figures.extend(self.measure_distance(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
             figures.extend(self.measure_backups(runs).await?);
             figures.extend(self.measure_replacement(runs).await?);

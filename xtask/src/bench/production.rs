@@ -30,19 +30,28 @@ const PROBED: [(&str, &str); 9] = [
 ];
 
 impl Bench<'_> {
-    pub(super) async fn measure_production(&self, runs: usize) -> Result<Vec<Figure>> {
+    /// Runs a script of the benchmarks beside three hosts, and returns its output. Its arguments are the directory of the
+    /// images, the number of runs, and the program that puts a host far away.
+    pub(super) async fn run_beside_hosts(&self, script: &str, runs: usize) -> Result<String> {
         let work = self.work;
         images::perform(work).await?;
         images::caddy_archive(work).await?;
-        let build = work.cargo(["build", "--locked", "--workspace", "--example", "with_hosts"]);
+        let build = work.cargo(["build", "--locked", "--workspace"]);
+        let build = build.args(["--example", "with_hosts", "--example", "distant"]);
         work.told(build, TIMEOUT, |line| println!("   {line}")).await?;
-        let script = Program::new(work.target().join("debug/examples/with_hosts"))
+        let examples = work.target().join("debug/examples");
+        let script = Program::new(examples.join("with_hosts"))
             .arg("sh")
-            .arg(work.root.join("xtask/src/bench/production.sh"))
+            .arg(work.root.join("xtask/src/bench").join(script))
             .arg(work.target().join("images"))
             .arg(runs.to_string())
+            .arg(examples.join("distant"))
             .env("SKEP_BIN", &self.binary);
-        let output = script.deadline(work.deadline(TIMEOUT)).run(&work.cancel).await?.text();
+        Ok(script.deadline(work.deadline(TIMEOUT)).run(&work.cancel).await?.text())
+    }
+
+    pub(super) async fn measure_production(&self, runs: usize) -> Result<Vec<Figure>> {
+        let output = self.run_beside_hosts("production.sh", runs).await?;
         let values = |name| output.lines().filter_map(move |line| line.strip_prefix(name));
         let [first, empty] = ["first ", "empty "].map(|name| {
             Vec::from_iter(
