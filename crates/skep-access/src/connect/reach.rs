@@ -279,13 +279,12 @@ impl Cluster {
     ) -> Result<Engine, ClusterError> {
         let guest = self.guest(machine, cancel).await?;
         let timeout = skep_context::scaled(CONNECT_TIMEOUT);
-        let keep = |engine| {
-            self.update_pool(machine, Some(&engine));
-            Ok(engine)
-        };
         let error = match Engine::connect(guest.engine_socket(cancel).await?, timeout, cancel).await
         {
-            Ok(engine) => return keep(engine),
+            Ok(engine) => {
+                self.update_pool(machine, Some(&engine));
+                return Ok(engine);
+            }
             Err(error) => error,
         };
         // The sshd may forward no sockets, and a colleague only joins the engine's group with their first change.
@@ -294,7 +293,8 @@ impl Cluster {
             && let Ok(tunnel) = guest.open_engine_tunnel()
         {
             match Box::pin(Engine::connect_tunnel(tunnel.socket(), timeout, cancel)).await {
-                Ok(engine) => return keep(engine.keeping(tunnel)),
+                // The pool can last until the process exits, which would leave the tunnel's socket behind.
+                Ok(engine) => return Ok(engine.keeping(tunnel)),
                 Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
                 Err(_) => {}
             }
