@@ -7,7 +7,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -121,7 +121,14 @@ impl Wire {
         cancel: &CancellationToken,
     ) -> Result<WireResponse, EngineError> {
         let name = ask.name();
-        self.with_limits(&name, deadline, cancel, self.share_or_exchange(version, ask, &name)).await
+        // A request that gets a shared response is not sent, so it opens no log.
+        let log = OnceLock::new();
+        let work = self.share_or_exchange(version, ask, &name, &log);
+        let ended = self.with_limits(&name, deadline, cancel, work).await;
+        if let Some(log) = log.get() {
+            log_response(log, &name, ended.as_ref());
+        }
+        ended
     }
 
     /// With the box, no other crate compiles the exchange.
@@ -130,11 +137,12 @@ impl Wire {
         version: Option<ApiVersion>,
         ask: WireRequest<'a>,
         name: &'a str,
+        log: &'a OnceLock<Span>,
     ) -> BoxFuture<'a, Result<WireResponse, EngineError>> {
         Box::pin(async move {
             match self.find_shared(version, &ask) {
-                Some(shared) => shared.read(self.exchange(version, ask, name)).await,
-                None => self.exchange(version, ask, name).await,
+                Some(shared) => shared.read(self.exchange(version, ask, name, log)).await,
+                None => self.exchange(version, ask, name, log).await,
             }
         })
     }
@@ -162,21 +170,18 @@ impl Wire {
         version: Option<ApiVersion>,
         ask: WireRequest<'_>,
         name: &str,
+        log: &OnceLock<Span>,
     ) -> Result<WireResponse, EngineError> {
         #[cfg(feature = "fake")]
         if let Some(engines) = crate::memory::installed_engines() {
             let answered = self.ask_in_memory(&*engines, ask).await;
             return answered.map_err(|error| self.failed_io(name, &error));
         }
-        let log = self.open_log(name);
+        log.get_or_init(|| self.open_log(name));
         // The semaphore is never closed.
         let _turn = self.turns.acquire().await;
-        let ended = match self.begin(version, ask, name).await {
-            Ok(response) => self.read_body(response, name).await,
-            Err(error) => Err(error),
-        };
-        log_response(&log, name, ended.as_ref());
-        ended
+        let response = self.begin(version, ask, name).await?;
+        self.read_body(response, name).await
     }
 
     #[cfg(feature = "fake")]
