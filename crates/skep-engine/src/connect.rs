@@ -60,7 +60,8 @@ impl Engine {
         tokio::join!(ping_engine(&wire, deadline, cancel), others).0
     }
 
-    /// As [`Engine::connect`], over the connections of this engine. The engine may have been replaced since.
+    /// As [`Engine::connect`], over the connections of this engine. The engine may have been replaced since. The result
+    /// [keeps](Self::keeping) no resources.
     ///
     /// # Errors
     /// As [`Engine::connect`].
@@ -70,7 +71,7 @@ impl Engine {
         deadline: Duration,
         cancel: &CancellationToken,
     ) -> Result<Engine, EngineError> {
-        Ok(ping_engine(&self.wire, deadline, cancel).await?.keeping_resources_of(self))
+        ping_engine(&self.wire, deadline, cancel).await
     }
 
     /// As [`Engine::connect`], for a socket whose connections each hold one of a host's few SSH sessions.

@@ -106,10 +106,6 @@ impl Engine {
         self
     }
 
-    pub(crate) fn keeping_resources_of(self, other: &Self) -> Self {
-        Self { resources: other.resources.clone(), ..self }
-    }
-
     /// Returns the resource of this type that the engine is [keeping](Self::keeping).
     #[doc(hidden)]
     pub fn find_resource<T: Any>(&self) -> Option<&T> {
