@@ -42,7 +42,9 @@ impl HostPool {
 
     fn visit<T>(&self, socket: &Path, visit: impl FnOnce(&mut Connections) -> T) -> T {
         let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let turns = Arc::new(Semaphore::new(CONCURRENT_COMMANDS));
-        visit(hosts.entry(socket.into()).or_insert(Connections { engine: None, turns }))
+        visit(hosts.entry(socket.into()).or_insert_with(|| Connections {
+            engine: None,
+            turns: Arc::new(Semaphore::new(CONCURRENT_COMMANDS)),
+        }))
     }
 }
