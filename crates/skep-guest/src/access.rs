@@ -54,6 +54,13 @@ impl Access {
     pub fn address(&self) -> SocketAddr {
         SocketAddr::new(self.host, self.port)
     }
+
+    /// Returns the path of the control socket with a suffix.
+    pub(crate) fn beside_control(&self, suffix: &str) -> PathBuf {
+        let mut path = self.control.clone().into_os_string();
+        path.push(suffix);
+        path.into()
+    }
 }
 
 /// Whether `ssh` supports the path of a directory. Check this before creating a machine with keys

@@ -39,7 +39,5 @@ pub(crate) fn is_busy(access: &Access) -> bool {
 }
 
 pub(crate) fn locate_mark(access: &Access) -> PathBuf {
-    let mut path = access.control.clone().into_os_string();
-    path.push(".busy");
-    path.into()
+    access.beside_control(".busy")
 }

@@ -179,13 +179,6 @@ impl Login {
         self.beside_control(".own")
     }
 
-    /// Returns the path of the control socket with a suffix.
-    pub(crate) fn beside_control(&self, suffix: &str) -> PathBuf {
-        let mut path = self.control.clone().into_os_string();
-        path.push(suffix);
-        path.into()
-    }
-
     /// Returns the options of another master to the same machine, which does not forward the engine's socket.
     pub(crate) fn with_other_master(&self, suffix: &str) -> Self {
         let key = if self.has_own_keys() { PathBuf::new() } else { self.key.clone() };
