@@ -85,8 +85,8 @@ impl Guest {
         Ok(Self::of_login(login.clone()))
     }
 
-    /// Probes a machine whose master has not responded. If the machine is only slow, it keeps the master, because other
-    /// commands may be using it.
+    /// Probes a machine whose master has not responded. A slow machine keeps its master, because other commands may be
+    /// using it. The master of an existing host only stays if it answers another ping, or if a transfer uses it.
     async fn probe_silent(login: &Login) -> Result<(), Obstacle> {
         let mut probe = pin!(probe_way(login, skep_context::scaled(BANNER_TIMEOUT)));
         // The master of an existing host outlasts a long silence for the sake of transfers. Without a transfer, each query

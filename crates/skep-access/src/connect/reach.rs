@@ -254,7 +254,7 @@ impl Cluster {
             match self.forwarded_engine(machine, cancel).await {
                 Some(engine) => Ok(engine),
                 None if cancel.is_cancelled() => Err(ClusterError::Cancelled),
-                // There is no master, or its machine no longer exists.
+                // The master is missing, or its machine has been removed.
                 None => self.engine_after_login(machine, cancel).await,
             }
         });
@@ -293,7 +293,7 @@ impl Cluster {
             && let Ok(tunnel) = guest.open_engine_tunnel()
         {
             match Box::pin(Engine::connect_tunnel(tunnel.socket(), timeout, cancel)).await {
-                // The pool can last until the process exits, which would leave the tunnel's socket behind.
+                // This engine stays out of the pool, which may never be dropped and would leave the tunnel's socket behind.
                 Ok(engine) => return Ok(engine.keeping(tunnel)),
                 Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
                 Err(_) => {}
