@@ -96,8 +96,7 @@ pub async fn list_unreachable_hosts(cluster: &Cluster) -> Vec<MachineName> {
         return Vec::new();
     }
     // The caller only chooses its advice by them.
-    let states =
-        cluster.home().provider(record.driver).states(&record.name).await.unwrap_or_default();
+    let states = cluster.query_states().await.unwrap_or_default();
     let is_off = |name| states.get(name) == Some(&MachineState::Stopped);
     let nodes = record.machines.iter().filter(|one| one.role.is_some() && is_off(&one.name));
     nodes.map(|one| one.name.clone()).collect()

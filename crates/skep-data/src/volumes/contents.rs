@@ -240,7 +240,7 @@ pub async fn read_machines(
     cancel: &CancellationToken,
 ) -> Vec<(MachineName, Option<Vec<Data>>)> {
     let record = cluster.record();
-    let states = &cluster.home().provider(record.driver).states(&record.name).await;
+    let states = &cluster.query_states().await;
     let machines = machines.iter().filter_map(|name| record.machine(name.as_str()));
     let each = machines.map(|machine| async move {
         let data = match states.as_ref().map(|states| states.get(&machine.name)) {

@@ -47,7 +47,7 @@ async fn follow_host(
         return Ok(());
     }
     // If both addresses answer, the second host may be a copy of the first one's disk.
-    let states = home.provider(cluster.record().driver).states(name).await?;
+    let states = cluster.query_states().await?;
     if states.get(&host.name) == Some(&MachineState::Running) {
         return Ok(());
     }

@@ -214,8 +214,7 @@ async fn on_each<'a, F: Future<Output = Result<(), ClusterError>>>(
     context: Context<'_>,
     work: impl Fn(&'a MachineRecord, Guest) -> F,
 ) -> Result<(), ClusterError> {
-    let record = cluster.record();
-    let states = cluster.home().provider(record.driver).states(&record.name).await?;
+    let states = cluster.query_states().await?;
     let states = &states;
     let work = &work;
     let each = machines.map(|machine| async move {

@@ -63,7 +63,7 @@ pub(super) async fn observe_load(
         let mut world = compute_load(&nodes, &all, &tasks);
         // Managers notice only after some seconds that a machine is off: the driver already knows.
         let record = cluster.record();
-        let states = cluster.home().provider(record.driver).states(&record.name).await?;
+        let states = cluster.query_states().await?;
         let is_off =
             |machine: &&MachineRecord| states.get(&machine.name) != Some(&MachineState::Running);
         world.are_off(record.machines.iter().filter(is_off).map(|machine| &machine.name));

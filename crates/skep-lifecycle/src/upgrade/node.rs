@@ -301,8 +301,7 @@ impl Attempt {
     async fn has_untouched_state(&self, cancel: &CancellationToken) -> bool {
         let Self { cluster, machine, .. } = self;
         let checked = async {
-            let record = cluster.record();
-            let states = cluster.home().provider(record.driver).states(&record.name).await?;
+            let states = cluster.query_states().await?;
             if states.get(&machine.name) != Some(&MachineState::Running) {
                 // Its new system was not installed, or has not started.
                 return Ok(!self.is_resumed);
