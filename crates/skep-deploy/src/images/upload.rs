@@ -92,7 +92,8 @@ pub(super) async fn upload_to_hosts(
         let (parts, queued) = unbounded_channel();
         let counters = Arc::new(Counters::default());
         let pieces = read_queue(queued, spool.clone(), counters.clone());
-        uploads.push(upload(recipient, pieces, counters.clone(), source.describe_export(), cancel));
+        let preparation = source.describe_export();
+        uploads.push(upload_to_host(recipient, pieces, counters.clone(), preparation, cancel));
         queues.push(Queue { parts, counters });
     }
     let mut archives = Vec::from_iter(recipients.iter().map(NodeArchive::new));
@@ -220,7 +221,7 @@ fn split_member(member: &Bytes) -> Pieces {
 }
 
 /// Loads an archive into the engine of one host, and shows the progress. `preparation` is shown until the first part.
-async fn upload(
+async fn upload_to_host(
     recipient: &Recipient<'_>,
     pieces: Pieces,
     counters: Arc<Counters>,
@@ -229,12 +230,11 @@ async fn upload(
 ) -> Result<(), ClusterError> {
     let engine = &recipient.node.engine;
     let _mark = engine.find_resource::<Uplink>().map(|uplink| BusyMark::set(&uplink.access));
-    tokio::select! {
-           loaded = load_stream(engine, pieces, &counters.all_sent, cancel) => {
+    let loaded = tokio::select! {
+        loaded = load_stream(engine, pieces, &counters.all_sent, cancel) => loaded,
+        stalled = follow_progress(recipient, &counters, preparation) => Err(stalled.into()),
+    };
     loaded.map_err(|error| if error.is_cancelled() { ClusterError::Cancelled } else { error })
-    }
-           stalled = follow_progress(recipient, &counters, preparation) => Err(stalled.into()),
-       }
 }
 
 /// Shows the progress. It only returns if the host accepts no data for too long.
