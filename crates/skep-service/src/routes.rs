@@ -1,10 +1,14 @@
 //! Host names under which the swarm's proxy serves services. They are labels of the services, so the swarm is the only
 //! record of them.
 
+mod entrances;
+
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+#[doc(hidden)]
+pub use self::entrances::{Entrance, is_entrance, is_entrance_volume};
 use crate::api::{Service, ServiceSpec};
 
 /// The stack of the proxy.

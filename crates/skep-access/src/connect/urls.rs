@@ -11,7 +11,7 @@ use skep_model::Protocol;
 use skep_service::{
     Services,
     api::{PortProtocol, PublishedPort, Service, Task, TaskState},
-    routes::{PROXY_SERVICE, Route, is_local},
+    routes::{Route, is_entrance, is_local},
     stack::NAMESPACE_LABEL,
 };
 use tokio::{
@@ -83,7 +83,13 @@ impl Cluster {
             client.list(cancel),
             client.tasks(&[("desired-state", "running")], cancel)
         )?;
-        let proxy = services.iter().find(|one| one.spec.name == PROXY_SERVICE).cloned();
+        let runs = |one: &&Service| {
+            tasks
+                .iter()
+                .any(|task| task.service_id == one.id && task.status.state == TaskState::Running)
+        };
+        let entrances = services.iter().filter(|one| is_entrance(&one.spec.name));
+        let proxy = entrances.min_by_key(|one| (!runs(one), &one.spec.name)).cloned();
         services.retain(|one| {
             one.spec.labels.get(NAMESPACE_LABEL).is_some_and(|own| stacks.contains(&own.as_str()))
         });

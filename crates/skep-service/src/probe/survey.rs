@@ -23,6 +23,7 @@ use crate::{
     Services,
     api::{Node, NodeState, PublishedPort, Service, Task, UpdateState},
     error::ServiceError,
+    routes::{Entrance, PROXY_SERVICE, is_entrance},
 };
 
 /// How long requests continue after an update, while old tasks stop.
@@ -122,7 +123,15 @@ impl<'a> Probe<'a> {
         service: Service,
         cancel: &CancellationToken,
     ) -> Result<Self, ProbeError> {
-        let proxy = Self::of(services, crate::routes::PROXY_SERVICE, Some(443), cancel).await?;
+        let mut entrances = services.list(cancel).await?;
+        entrances.retain(|one| is_entrance(&one.spec.name));
+        entrances.sort_by_key(|one| Entrance::of_service(&one.spec.name));
+        let mut names = entrances.iter().map(|one| one.spec.name.as_str());
+        let first = names.next().unwrap_or(PROXY_SERVICE);
+        let mut proxy = Self::of(services, first, Some(443), cancel).await?;
+        for name in names {
+            proxy.publishers.extend(Self::of(services, name, Some(443), cancel).await?.tasks);
+        }
         let tasks = services.tasks(&[("service", service.id.as_str())], cancel).await?;
         Ok(Self { service, tasks, ..proxy })
     }

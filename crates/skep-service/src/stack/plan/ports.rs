@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{ExistingObjects, is_of, new_obstacle, text_at};
 use crate::{
     api::{Endpoint, Id, PublishedPort, raw_spec},
-    routes::Route,
+    routes::{Route, is_entrance},
     spec::port::Claims,
     stack::{fault::Obstacle, project::Project, service::StackService},
 };
@@ -68,6 +68,10 @@ pub(super) fn find_conflicts(
     let mut conflicts = Conflicts::default();
     for (index, (name, wanted)) in all.iter().enumerate().take(own) {
         for ((other, _), theirs) in all.iter().zip(&claims).skip(index + 1) {
+            // Each entrance has a node of its own.
+            if is_entrance(name) && is_entrance(other) {
+                continue;
+            }
             let is_obsolete = obsolete.contains(other);
             if is_obsolete && prunes {
                 // The swarm accepts ports in host mode, but the new tasks would find no node while the
