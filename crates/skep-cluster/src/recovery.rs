@@ -8,7 +8,6 @@ use skep_access::{
 };
 pub use skep_lifecycle::machines::{gone::list_gone, unfinished};
 use skep_model::{ClusterName, MachineName, MachineState};
-use skep_recovery::backup::PROXY_VOLUME;
 #[doc(hidden)]
 pub use skep_recovery::replacement::{check_replaced, describe_key, list_unfinished};
 pub use skep_recovery::{
@@ -17,7 +16,7 @@ pub use skep_recovery::{
     replacement::{ReplacementOptions, ReplacementReport, ReplacementRequest},
     swarm::Recovery,
 };
-use skep_service::{Services, pins::format_label};
+use skep_service::{Services, placement::meets_constraints, routes::is_entrance};
 use skep_spec::{ClusterFile, resolve_path};
 use tokio_util::sync::CancellationToken;
 
@@ -55,21 +54,26 @@ pub fn becomes_copy(cluster: &Cluster, file: &ClusterFile, source: Option<&Path>
         || file.content().name.as_ref().is_some_and(|own| *own != record.name)
 }
 
-/// Returns the existing host that has the proxy, with its address.
+/// Returns the existing hosts that are entrances of the proxy, with their addresses.
 ///
 /// # Errors
 /// If no manager responds.
 #[doc(hidden)]
-pub async fn find_entrance(
+pub async fn list_entrances(
     cluster: &Cluster,
     cancel: &CancellationToken,
-) -> Result<Option<(MachineName, Ipv4Addr)>, ClusterError> {
+) -> Result<Vec<(MachineName, Ipv4Addr)>, ClusterError> {
     let manager = Box::pin(cluster.manager(cancel)).await?.0;
-    let nodes = Services::new(&manager).nodes(cancel).await?;
-    let label = format_label(PROXY_VOLUME);
-    let node = nodes.iter().find(|node| node.labels.contains_key(&label));
-    let machine = node.and_then(|node| cluster.machine_of(node));
-    Ok(machine.and_then(|machine| Some(machine.name.clone()).zip(machine.ssh_address())))
+    let client = Services::new(&manager);
+    let (services, mut nodes) = tokio::try_join!(client.list(cancel), client.nodes(cancel))?;
+    nodes.retain(|node| {
+        services.iter().any(|one| is_entrance(&one.spec.name) && meets_constraints(one, node))
+    });
+    let machines = nodes.iter().filter_map(|node| cluster.machine_of(node));
+    let mut found =
+        Vec::from_iter(machines.filter_map(|one| Some(one.name.clone()).zip(one.ssh_address())));
+    found.sort();
+    Ok(found)
 }
 
 /// Returns the error of a host that the store has followed to another address, which its node does not have yet.

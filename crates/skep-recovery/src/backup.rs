@@ -39,7 +39,10 @@ use skep_data::{
 };
 use skep_deploy::backups::{Report, Restic, Selector};
 use skep_model::{EngineVersion, MachineName};
-use skep_service::pins::{MOVING, format_label};
+use skep_service::{
+    pins::{MOVING, format_label},
+    routes::is_entrance_volume,
+};
 use skep_spec::{ClusterSpec, Nodes, file::Node};
 use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
@@ -56,7 +59,6 @@ pub(crate) use self::{
 #[doc(hidden)]
 pub use self::{
     data_only::{DataRestoration, Permissions},
-    index::PROXY_VOLUME,
     single_volumes::VolumeRestoration,
 };
 use self::{
@@ -203,7 +205,7 @@ impl Backup {
     fn list_dumped(&self, node: &str) -> BTreeSet<String> {
         let own = self.manifest.volumes.iter().filter(|one| one.node == node);
         // The proxy of a copy starts empty without a dump.
-        own.filter(|one| one.dumped && one.name != PROXY_VOLUME)
+        own.filter(|one| one.dumped && !is_entrance_volume(&one.name))
             .map(|one| one.name.clone())
             .collect()
     }
@@ -339,7 +341,7 @@ impl Backup {
         }
         schedules::release_hold(&access, context.cancel).await?;
         Box::pin(awaited.converge(&access, context)).await?;
-        if self.manifest.volumes.iter().any(|one| one.name == PROXY_VOLUME && !one.dumped) {
+        if self.manifest.volumes.iter().any(|one| is_entrance_volume(&one.name) && !one.dumped) {
             Box::pin(awaited.request_routes(&access, context)).await?;
         }
         Ok(())

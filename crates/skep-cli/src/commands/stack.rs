@@ -180,10 +180,14 @@ pub(super) async fn say_all_urls(context: &Context, cluster: &Cluster) {
 
 /// Says where DNS must point, if an existing host has a proxy.
 pub(super) async fn say_entrance(context: &Context) -> Result<(), Failure> {
-    if let Some(entrance) =
-        skep_cluster::recovery::find_entrance(&context.cluster()?, &context.cancel).await?
-    {
-        context.say(&skep_terminal::reports::replacement::describe_entrance(&entrance));
+    match &skep_cluster::recovery::list_entrances(&context.cluster()?, &context.cancel).await?[..] {
+        [] => {}
+        [entrance] => {
+            context.say(&skep_terminal::reports::replacement::describe_entrance(entrance));
+        }
+        entrances => {
+            context.say(&skep_terminal::reports::replacement::describe_entrances(entrances));
+        }
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use skep_model::Events;
 use skep_service::{
     api::Id,
     converge::Shortfall,
-    routes::{PROXY_SERVICE, PROXY_STACK},
+    routes::{PROXY_STACK, is_entrance},
 };
 use tokio::sync::Mutex;
 
@@ -49,7 +49,7 @@ impl Faults {
             match error {
                 error if error.is_cancelled() => return Err(error),
                 ClusterError::SeveralNotConverged(short) => {
-                    self.is_proxy_down |= short.iter().any(|one| one.service == PROXY_SERVICE);
+                    self.is_proxy_down |= short.iter().any(|one| is_entrance(&one.service));
                     self.broken.extend(short);
                 }
                 error if self.errors.iter().any(|one| one.to_string() == error.to_string()) => {}

@@ -22,13 +22,14 @@ use skep_deploy::{
 use skep_service::{
     api::{Node, Service},
     pins::{HERE, MOVING, VolumeGroup, format_label, group_volumes, uses_volume},
+    routes::is_entrance_volume,
 };
 use tokio::io::sink;
 
 use super::{
     Backup, Storage,
     dumps::{DumpWriter, load_dump},
-    index::{Index, PROXY_VOLUME},
+    index::Index,
     manifest::{describe_objects, list_objects},
     schedules::hold_copy,
     with_services_timeout,
@@ -101,7 +102,7 @@ impl DataRestoration {
         let pinned = self.backup.find_pin(name);
         let mut copies = self.index.volumes.iter().filter(|one| one.name == name);
         // The proxy of a copy must not have the certificates of the original.
-        let is_wanted = !self.index.is_for_copy || name != PROXY_VOLUME;
+        let is_wanted = !self.index.is_for_copy || !is_entrance_volume(name);
         copies.find(|one| is_wanted && pinned.as_ref().is_none_or(|node| *node == one.node))
     }
 
@@ -150,7 +151,7 @@ impl DataRestoration {
             let free = access.reached.iter().map(|node| &node.name).filter(is_free);
             let reason = match free.min_by_key(|name| **name != saved.node) {
                 _ if own.iter().any(|one| one.saved.node == saved.node) => continue,
-                _ if saved.name == PROXY_VOLUME && self.index.is_for_copy => continue,
+                _ if is_entrance_volume(&saved.name) && self.index.is_for_copy => continue,
                 _ if !services.iter().any(|one| uses_volume(&one.spec, &saved.name)) => {
                     "no service of the cluster file mounts it"
                 }

@@ -14,7 +14,7 @@ use skep_deploy::backups::{
     ImageRecord, ListedBackup, Record, Repository, Restic, VolumeRecord, parse_records,
 };
 use skep_model::MachineName;
-use skep_service::pins::format_label;
+use skep_service::{pins::format_label, routes::is_entrance_volume};
 use tokio::io::{AsyncWrite, sink};
 use tokio_util::sync::CancellationToken;
 
@@ -24,9 +24,6 @@ use super::{
 };
 
 const FORMAT: u64 = 1;
-
-/// The volume with the proxy's routes and certificates.
-pub const PROXY_VOLUME: &str = "skep-proxy_data";
 
 /// The index of a backup in a repository.
 #[derive(Debug, Clone)]
@@ -262,7 +259,7 @@ impl Index {
 
     /// Without its routes, the proxy of a copy orders no certificate.
     fn starts_empty(&self, volume: &VolumeRecord) -> bool {
-        volume.dump_of.is_some() || self.is_for_copy && volume.name == PROXY_VOLUME
+        volume.dump_of.is_some() || self.is_for_copy && is_entrance_volume(&volume.name)
     }
 
     pub(crate) async fn write_dump(

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use skep_access::ClusterError;
+use skep_service::routes::is_entrance_volume;
 
 /// Returns `[NODE:]NAME` with the full name of the only `known` volume that has this short name. A full or unknown name stays.
 ///
@@ -15,7 +16,7 @@ pub(crate) fn expand_volume_name(
     let (node, name) = text.split_at(text.find(':').map_or(0, |colon| colon + 1));
     let suffix = format!("_{name}");
     // The proxy's volume is called `data`, as are many of the user's.
-    let is_meant = |full: &&str| full.ends_with(&suffix) && *full != super::PROXY_VOLUME;
+    let is_meant = |full: &&str| full.ends_with(&suffix) && !is_entrance_volume(full);
     match Vec::from_iter(known.iter().map(String::as_str).filter(is_meant))[..] {
         _ if known.contains(name) => Ok(text.into()),
         [] => Ok(text.into()),

@@ -13,6 +13,8 @@ use skep_model::Role;
 use skep_service::{
     api::{RestartCondition, TaskState},
     pins::{HERE, MOVING, format_label},
+    placement::meets_constraints,
+    routes::{Entrance, is_entrance, is_entrance_volume},
 };
 use skep_swarm::{NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Replacement, swarm_facts::StateSource};
 use crate::replacement_mark::{Origin, Progress};
 use crate::{
-    backup::{AwaitedServices, PROXY_VOLUME, with_services_timeout},
+    backup::{AwaitedServices, with_services_timeout},
     diagnosis::{RecoveryOptions, plan_recovery},
     pins::pin_services,
     swarm::Recovery,
@@ -131,6 +133,7 @@ impl Replacement {
     ) -> Result<(), ClusterError> {
         let context = with_services_timeout(context);
         let access = &SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        Box::pin(self.remove_surplus_entrances(access, context)).await?;
         let client = access.services();
         let tasks = client.tasks(&[("desired-state", "running")], context.cancel).await?;
         let mut counts = BTreeMap::new();
@@ -147,7 +150,9 @@ impl Replacement {
             }
         }
         let awaited = AwaitedServices::start(access, Some(counts), context).await?;
-        let proxy = self.progress.placements.iter().find(|one| one.volume == PROXY_VOLUME);
+        let entrances =
+            self.progress.placements.iter().filter(|one| is_entrance_volume(&one.volume));
+        let proxy = entrances.max_by_key(|one| one.origin == Origin::Empty);
         let resumed = async {
             Box::pin(awaited.await_new_tasks(access, context)).await?;
             if let Some(proxy) = proxy {
@@ -171,6 +176,35 @@ impl Replacement {
         resumed?;
         Box::pin(awaited.converge(access, context)).await?;
         Box::pin(awaited.request_routes(access, context)).await
+    }
+
+    /// Removes each entrance whose successor is an entrance already, because only one of them can have the ports.
+    async fn remove_surplus_entrances(
+        &self,
+        access: &SwarmAccess,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let client = access.services();
+        for moved in
+            self.progress.placements.iter().filter(|one| one.former != one.machine.as_str())
+        {
+            let Some(entrance) = Entrance::of_volume(&moved.volume) else { continue };
+            let id = &access.find_node(moved.machine.as_str())?.id;
+            let Some(node) = access.nodes.iter().find(|node| node.id == *id) else { continue };
+            let mut there = client.list(context.cancel).await?;
+            there.retain(|one| is_entrance(&one.spec.name) && meets_constraints(one, node));
+            if let Some(surplus) =
+                there.iter().find(|one| there.len() > 1 && one.spec.name == entrance.service())
+            {
+                client.remove(&surplus.id, context.cancel).await?;
+                let text = format!(
+                    "{} is no longer an entrance; remove it from `nodes` of [proxy]",
+                    moved.former
+                );
+                context.events.warn("", text);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 use skep_deploy::backups::ListedBackup;
 use skep_lifecycle::machines::unknown_host::VisitedHost;
 use skep_model::Role;
+use skep_service::routes::is_entrance_volume;
 
 use super::{Replacement, Stage, succession::MachineChange, swarm_facts::StateSource};
-use crate::backup::PROXY_VOLUME;
 use crate::replacement_mark::{Origin, Placement, Succession};
 
 type Line = (String, &'static str);
@@ -120,7 +120,11 @@ impl Replacement {
             Origin::Kept => {
                 (format!("= keep volume {machine}:{volume}"), "it is newer than any backup")
             }
-            Origin::Empty if volume == PROXY_VOLUME => (
+            Origin::Empty if is_entrance_volume(volume) && former != machine.as_str() => (
+                format!("+ move the proxy to {machine}"),
+                "no backup has its certificates, so it orders new ones, unless that node is an entrance already",
+            ),
+            Origin::Empty if is_entrance_volume(volume) => (
                 format!("+ move the proxy to {machine}"),
                 "no backup has its certificates, so it orders new ones",
             ),

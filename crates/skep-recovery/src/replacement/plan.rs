@@ -8,7 +8,7 @@ use skep_access::{Cluster, ClusterError, error::RecoveryError, store::marks};
 use skep_context::Context;
 use skep_deploy::backups::Restic;
 use skep_model::{MachineName, Role};
-use skep_service::{pins::LABEL_PREFIX, schedule::HOLD_LABEL};
+use skep_service::{pins::LABEL_PREFIX, routes::is_entrance_volume, schedule::HOLD_LABEL};
 use skep_swarm::{Availability, NodeId};
 
 use super::{
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::replacement_mark::{Origin, Progress, Succession};
 use crate::{
-    backup::{Backup, CatalogReader, PROXY_VOLUME},
+    backup::{Backup, CatalogReader},
     diagnosis::{find_leading_manager, read_surviving_state, survey_running},
     pins::list_pins,
 };
@@ -374,13 +374,16 @@ impl Replacement {
                 .any(|node| node.name == **name && node.role == Role::Manager)
         };
         self.report.promoted = promoted.filter(|name| !has_role(name)).cloned();
-        let proxy = placements.iter().find(|one| one.volume == PROXY_VOLUME && one.is_pinned);
-        let pins =
-            self.swarm.iter().flat_map(|swarm| list_pins(&swarm.labels).remove(PROXY_VOLUME));
-        let pinned = pins.last().cloned();
+        let mut entrances =
+            placements.iter().filter(|one| is_entrance_volume(&one.volume) && one.is_pinned);
+        let pins = self.swarm.iter().flat_map(|swarm| list_pins(&swarm.labels));
+        let pinned = Vec::from_iter(
+            pins.filter(|(volume, _)| is_entrance_volume(volume)).map(|(_, node)| node),
+        );
         let mut moved =
             cluster.record().machines.iter().filter(|one| self.addresses.contains_key(&one.name));
-        self.report.moves_proxy = proxy.is_some_and(|one| one.origin != Origin::Kept)
-            || moved.any(|machine| pinned.is_some() && machine.node == pinned);
+        self.report.moves_proxy = entrances.any(|one| one.origin != Origin::Kept)
+            || moved
+                .any(|machine| machine.node.as_ref().is_some_and(|node| pinned.contains(&node)));
     }
 }

@@ -77,3 +77,14 @@ pub fn describe_replacement(
 pub fn describe_entrance((name, address): &(MachineName, std::net::Ipv4Addr)) -> String {
     format!("The proxy is on {name}: point your DNS records to {address}")
 }
+
+/// Returns the line with the addresses of several entrances.
+#[doc(hidden)]
+pub fn describe_entrances(entrances: &[(MachineName, std::net::Ipv4Addr)]) -> String {
+    let each =
+        Vec::from_iter(entrances.iter().map(|(name, address)| format!("{name} ({address})")));
+    format!(
+        "The entrances are {}: give these addresses to your load balancer or DNS",
+        each.join(", ")
+    )
+}

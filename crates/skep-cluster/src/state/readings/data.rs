@@ -14,7 +14,7 @@ use skep_service::schedule::{HOLD_LABEL, RESTORING};
 use skep_service::{
     pins::{LABEL_PREFIX, MOVING, is_held},
     readiness::list_checking_nodes,
-    routes::PROXY_SERVICE,
+    routes::is_entrance,
 };
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -80,7 +80,7 @@ pub(super) async fn read_data(
     let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
     let mut unanswered: Vec<_> = unanswered.map(|node| node.name.clone()).collect();
     let mut of_proxy = Vec::new();
-    if inventory.services.iter().any(|service| service.spec.name == PROXY_SERVICE) {
+    if inventory.services.iter().any(|service| is_entrance(&service.spec.name)) {
         let read =
             super::https::read_proxy(&access, &inventory.services, cluster.home().now(), cancel);
         match tokio::time::timeout(query_timeout(cluster.record()), read).await {

@@ -17,7 +17,7 @@ use skep_service::{
     pins::LABEL_PREFIX,
     placement::{Obstacle, evaluate_nodes, find_inactive_node},
     readiness::{NODE_DIRECTORY, UNCHECKED_LABEL},
-    routes::{PROXY_SERVICE, PROXY_STACK, Route},
+    routes::{PROXY_SERVICE, PROXY_STACK, Route, is_entrance},
 };
 use skep_swarm::{Node, NodeId};
 
@@ -124,7 +124,11 @@ pub(super) fn judge_services(cluster: &Cluster, services: &[Service]) -> Option<
     // The next deployment reports damaged records.
     let mut deployed = list_deployed_services(cluster).unwrap_or_default();
     if cluster.record().stacks.iter().any(|stack| stack == PROXY_STACK) {
-        deployed.insert(PROXY_SERVICE.into(), true);
+        let existing = services.iter().map(|one| &one.spec.name).filter(|name| is_entrance(name));
+        deployed.extend(existing.map(|name| (name.clone(), true)));
+        if !deployed.keys().any(|name| is_entrance(name)) {
+            deployed.insert(PROXY_SERVICE.into(), true);
+        }
     }
     let is_stopped =
         |one: &Service| matches!(one.spec.mode, Mode::Replicated { replicas: Some(0) });
@@ -133,7 +137,7 @@ pub(super) fn judge_services(cluster: &Cluster, services: &[Service]) -> Option<
             None => Some((format!("{name} was removed"), true)),
             Some(one) if *has_tasks && is_stopped(one) => Some((
                 format!("{name} was scaled to 0"),
-                name == PROXY_SERVICE || Route::of_service(one).is_some(),
+                is_entrance(name) || Route::of_service(one).is_some(),
             )),
             Some(_) => None,
         }

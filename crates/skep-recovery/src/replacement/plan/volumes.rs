@@ -10,12 +10,12 @@ use skep_data::{
 };
 use skep_deploy::ownership::list_replaced_versions;
 use skep_model::MachineName;
-use skep_service::api::Container;
+use skep_service::{api::Container, routes::is_entrance_volume};
 use skep_swarm::NodeId;
 
 use crate::replacement_mark::{Origin, Placement};
 use crate::{
-    backup::{CACHE_VOLUME, CatalogReader, PROXY_VOLUME, expand_volume_name},
+    backup::{CACHE_VOLUME, CatalogReader, expand_volume_name},
     pins::list_pins,
     replacement::{
         Replacement,
@@ -209,7 +209,7 @@ impl Replacement {
                 }
                 let origin = find_origin(evidence, &former, &volume, reader).await?;
                 // The proxy orders its certificates again, and a volume that was never used has nothing to lose.
-                if origin == Origin::Empty && volume != PROXY_VOLUME && !has_survived {
+                if origin == Origin::Empty && !is_entrance_volume(&volume) && !has_survived {
                     lost = Some(format!("volume {former}:{volume}"));
                 }
                 (machine, origin)
