@@ -14,8 +14,11 @@ use super::TaskContainer;
 /// The number of bytes at the end of a command's output that are kept.
 const KEPT: usize = 2000;
 
-/// The length of a frame's header, whose last four bytes are the length of its content. Source: Docker Engine API,
-/// `ContainerAttach`.
+/// The number of bytes at the start of its standard output that are kept.
+const MAX_STDOUT: usize = 1 << 20;
+
+/// The length of a frame's header. Its first byte is 1 for standard output, and its last four bytes are the length of the
+/// content. Source: Docker Engine API, `ContainerAttach`.
 const HEADER: usize = 8;
 
 /// A command that has ended.
@@ -24,6 +27,7 @@ pub(crate) struct Exited {
     pub(crate) code: i64,
     /// The end of its standard output and standard error.
     pub(crate) output: String,
+    pub(crate) stdout: Vec<u8>,
 }
 
 /// Collects the end of the output in a stream of frames.
@@ -33,6 +37,8 @@ struct OutputTail {
     /// The bytes that the current frame still has.
     left: u32,
     kept: VecDeque<u8>,
+    is_stdout: bool,
+    stdout: Vec<u8>,
 }
 
 impl OutputTail {
@@ -41,10 +47,14 @@ impl OutputTail {
             if self.left > 0 {
                 self.left -= 1;
                 self.kept.push_back(*byte);
+                if self.is_stdout && self.stdout.len() < MAX_STDOUT {
+                    self.stdout.push(*byte);
+                }
                 continue;
             }
             self.header.push(*byte);
             if self.header.len() == HEADER {
+                self.is_stdout = self.header[0] == 1;
                 let length = self.header.drain(..).skip(4);
                 self.left = length.fold(0, |sum, byte| sum << 8 | u32::from(byte));
             }
@@ -52,8 +62,9 @@ impl OutputTail {
         self.kept.drain(..self.kept.len().saturating_sub(KEPT));
     }
 
-    fn into_text(self) -> String {
-        String::from_utf8_lossy(&Vec::from(self.kept)).trim().to_owned()
+    fn into_exited(self, code: i64) -> Exited {
+        let output = String::from_utf8_lossy(&Vec::from(self.kept)).trim().to_owned();
+        Exited { code, output, stdout: self.stdout }
     }
 }
 
@@ -76,13 +87,13 @@ impl TaskContainer {
         let found: Value = engine.get_json(&format!("{exec}/json"), &[], cancel).await?;
         let node = &self.node.name;
         match (found["ExitCode"].as_i64(), output) {
-            (Some(code), Some(output)) => Ok(Exited { code, output }),
+            (Some(code), Some(output)) => Ok(output.into_exited(code)),
             _ => Err(ClusterError::refusal(format!("a command on {node} was interrupted"), "")),
         }
     }
 
     /// Returns `None` if the engine refuses, or the connection breaks.
-    async fn start_command(&self, exec: &str) -> Option<String> {
+    async fn start_command(&self, exec: &str) -> Option<OutputTail> {
         let request = Request::post(format!("{exec}/start"))
             .header(CONTENT_TYPE, "application/json")
             .body(Body::Left(Full::from("{}")));
@@ -93,7 +104,7 @@ impl TaskContainer {
         while let Some(frame) = body.frame().await {
             frame.ok()?.data_ref().into_iter().for_each(|piece| tail.push(piece));
         }
-        Some(tail.into_text())
+        Some(tail)
     }
 }
 
@@ -110,7 +121,9 @@ mod tests {
         for size in [1, 5, stream.len()] {
             let mut tail = OutputTail::default();
             stream.chunks(size).for_each(|piece| tail.push(piece));
-            assert_eq!(tail.into_text(), format!("{}failed", "x".repeat(KEPT - 6)));
+            let Exited { output, stdout, .. } = tail.into_exited(0);
+            assert_eq!(stdout.len(), KEPT + 6);
+            assert_eq!(output, format!("{}failed", "x".repeat(KEPT - 6)));
         }
     }
 }

@@ -56,6 +56,20 @@ fn name_in_directory(source: &Path) -> &Path {
     )
 }
 
+/// Adds a file that only root can read to an archive that is unpacked at `/`.
+pub(crate) fn append_private(
+    archive: &mut tar::Builder<impl io::Write>,
+    path: &str,
+    content: &[u8],
+) -> io::Result<()> {
+    let mut header = tar::Header::new_gnu();
+    header.set_mode(0o600);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(content.len() as u64);
+    archive.append_data(&mut header, path.trim_start_matches('/'), content)
+}
+
 impl TaskContainer {
     /// Copies a file or directory into `target` if that is a directory, else to that name.
     ///
@@ -120,14 +134,7 @@ impl TaskContainer {
         cancel: &CancellationToken,
     ) -> Result<(), EngineError> {
         let archive = stream_archive(move |archive| {
-            files.iter().try_for_each(|(path, content)| {
-                let mut header = tar::Header::new_gnu();
-                header.set_mode(0o600);
-                header.set_uid(0);
-                header.set_gid(0);
-                header.set_size(content.len() as u64);
-                archive.append_data(&mut header, path.trim_start_matches('/'), &content[..])
-            })
+            files.iter().try_for_each(|(path, content)| append_private(archive, path, content))
         });
         self.node.engine.copy_to_container(&self.id, "/", archive, cancel).await
     }
