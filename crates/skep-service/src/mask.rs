@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::routes::RULES_LABEL;
+
 /// Parts of the names of secret variables.
 const SECRET: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "credential", "auth"];
 
@@ -62,6 +64,8 @@ pub(super) fn mask_value(field: &str, value: &Value) -> Value {
         Value::Array(list) => list.iter().map(|one| mask_value(field, one)).collect(),
         // `node.labels.key==a` is not a variable.
         Value::String(_) if field.ends_with(".Constraints") => value.clone(),
+        // Rules can have the hashes of passwords, and tokens in headers.
+        Value::String(_) if field.strip_prefix("Labels.") == Some(RULES_LABEL) => "…".into(),
         Value::String(text) => match field.rsplit_once(".Options.") {
             // Of a log driver (`splunk-token`), or of a volume (`o: username=a,password=b`).
             Some((_, option)) if is_secret(option) => "…".into(),

@@ -2,6 +2,8 @@
 //! record of them.
 
 mod entrances;
+#[doc(hidden)]
+pub mod rules;
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,7 @@ use crate::api::{Service, ServiceSpec};
 /// The stack of the proxy.
 pub const PROXY_STACK: &str = skep_node::PROXY_STACK;
 
-/// The proxy, which publishes ports 80 and 443 on its node.
+/// The proxy, which publishes ports 80 and 443 on its node. Further entrances have a number: `skep-proxy_caddy-2`.
 pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
 
 #[doc(hidden)]
@@ -26,6 +28,13 @@ const HOSTS_LABEL: &str = "skep.https.hosts";
 /// Replaces [`HOSTS_LABEL`] in a route with a path. Releases that know no paths then ignore the route, instead of giving the
 /// service a share of all requests for its names.
 const PATH_HOSTS_LABEL: &str = "skep.https.path-hosts";
+
+/// Replaces both in a route with rules. Releases that know no rules then drop the route, instead of serving it without them.
+const RULED_HOSTS_LABEL: &str = "skep.https.ruled-hosts";
+
+pub(crate) const RULES_LABEL: &str = "skep.https.rules";
+
+const REUSE_LABEL: &str = "skep.https.reuse-connections";
 
 const PORT_LABEL: &str = "skep.https.port";
 
@@ -54,6 +63,10 @@ pub struct Route {
     pub path: String,
     /// The names that redirect to the first of `hosts`.
     pub redirects: Vec<String>,
+    /// Caddyfile directives that run before a request is passed on. The text is empty for a route without rules.
+    pub rules: String,
+    /// Whether the proxy reuses its connections to the tasks. `None` leaves that to the proxy's settings.
+    pub reuses_connections: Option<bool>,
 }
 
 impl Route {
@@ -77,12 +90,15 @@ impl Route {
         let parse_names = |names: &str| -> Option<Vec<_>> {
             names.split(',').map(|name| is_host_name(name).then(|| name.to_owned())).collect()
         };
+        let hosts = [HOSTS_LABEL, PATH_HOSTS_LABEL, RULED_HOSTS_LABEL].into_iter().find_map(&label);
         Some(Self {
             service: service.into(),
-            hosts: parse_names(label(HOSTS_LABEL).or_else(|| label(PATH_HOSTS_LABEL))?)?,
+            hosts: parse_names(hosts?)?,
             port: label(PORT_LABEL)?.parse().ok().filter(|port| *port != 0)?,
             path: parse_prefix(label(PATH_LABEL).unwrap_or("/"))?,
             redirects: label(REDIRECTS_LABEL).map_or(Some(Vec::new()), parse_names)?,
+            rules: label(RULES_LABEL).unwrap_or_default().into(),
+            reuses_connections: label(REUSE_LABEL).and_then(|text| text.parse().ok()),
         })
     }
 
@@ -93,16 +109,24 @@ impl Route {
             Vec::from_iter(names.iter().map(String::as_str).filter(|name| seen.insert(*name)))
                 .join(",")
         });
-        if let Some(labels) = spec["Labels"].as_object_mut() {
-            let own = [HOSTS_LABEL, PATH_HOSTS_LABEL, PATH_LABEL, REDIRECTS_LABEL];
-            labels.retain(|key, _| !own.contains(&key.as_str()));
-        }
+        let hosts_label = match (&*self.rules, &*self.path) {
+            ("", "") => HOSTS_LABEL,
+            ("", _) => PATH_HOSTS_LABEL,
+            _ => RULED_HOSTS_LABEL,
+        };
         let labels = [
-            (if self.path.is_empty() { HOSTS_LABEL } else { PATH_HOSTS_LABEL }, hosts),
+            (hosts_label, hosts),
             (PORT_LABEL, self.port.to_string()),
             (PATH_LABEL, self.path.clone()),
             (REDIRECTS_LABEL, redirects),
+            (RULES_LABEL, self.rules.clone()),
+            (REUSE_LABEL, self.reuses_connections.map(|one| one.to_string()).unwrap_or_default()),
         ];
+        if let Some(present) = spec["Labels"].as_object_mut() {
+            let own = labels.iter().map(|(key, _)| *key);
+            let own = Vec::from_iter(own.chain([HOSTS_LABEL, PATH_HOSTS_LABEL, RULED_HOSTS_LABEL]));
+            present.retain(|key, _| !own.contains(&key.as_str()));
+        }
         for (key, value) in labels.into_iter().filter(|(_, value)| !value.is_empty()) {
             spec["Labels"][key] = value.into();
         }
@@ -197,6 +221,20 @@ mod tests {
             rewrite("/api"),
             json!({"skep.https.path-hosts": "a", "skep.https.path": "/api", "skep.https.port": "80"})
         );
+    }
+
+    #[test]
+    fn earlier_releases_serve_no_route_without_its_rules() {
+        let mut spec = create_spec("a", "/", None);
+        let plain = Route::of_spec(&spec).unwrap();
+        let ruled = Route { rules: "abort".into(), ..plain.clone() };
+        ruled.write_to(&mut spec);
+        assert!(
+            spec["Labels"][HOSTS_LABEL].is_null() && spec["Labels"][PATH_HOSTS_LABEL].is_null()
+        );
+        assert_eq!(Route::of_spec(&spec), Some(ruled));
+        plain.write_to(&mut spec);
+        assert_eq!(spec["Labels"], json!({"skep.https.hosts": "a", "skep.https.port": "80"}));
     }
 
     #[test]

@@ -71,6 +71,12 @@ fn list_things(change: &Change, all: &[Change]) -> Vec<(String, &'static str)> {
         (IMAGE_LABEL, ..) if all.iter().any(|one| one.field.ends_with("ContainerSpec.Image")) => {
             return Vec::new();
         }
+        // The label with the host names has another key in a route with a path or with rules.
+        _ if is_about_hosts(change)
+            && all.iter().any(|one| is_about_hosts(one) && (&one.new, &one.old) == (old, new)) =>
+        {
+            return Vec::new();
+        }
         ("Image", ..) => (describe_image(change), ""),
         ("Mode.Replicated.Replicas", Some(old), Some(new)) => {
             (format!("replicas {old} → {new}"), "")
@@ -81,6 +87,10 @@ fn list_things(change: &Change, all: &[Change]) -> Vec<(String, &'static str)> {
         _ => name_field(short, verb),
     };
     vec![thing]
+}
+
+fn is_about_hosts(change: &Change) -> bool {
+    change.field.starts_with("Labels.skep.https.") && change.field.ends_with("hosts")
 }
 
 fn name_field(field: &str, verb: &'static str) -> (String, &'static str) {

@@ -67,6 +67,8 @@ fn parse_route(service: &str, cursor: &Cursor<'_>, mut fields: Fields<'_>) -> Op
         port,
         path: path?,
         redirects: redirects.into_iter().collect::<Option<_>>()?,
+        rules: String::new(),
+        reuses_connections: None,
     })
 }
 
