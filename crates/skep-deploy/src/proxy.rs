@@ -60,6 +60,8 @@ pub struct Proxy {
     /// Whether it gets the settings that would replace the task of an existing proxy. This is the key `safe-deploy`.
     #[doc(hidden)]
     pub has_safeguards: bool,
+    /// Whether the `trusted_proxies` may send the client's address with the PROXY protocol.
+    pub accepts_proxy_protocol: bool,
 }
 
 impl Default for Proxy {
@@ -72,6 +74,7 @@ impl Default for Proxy {
             routes: Vec::new(),
             trusted_proxies: Vec::new(),
             has_safeguards: false,
+            accepts_proxy_protocol: false,
         }
     }
 }

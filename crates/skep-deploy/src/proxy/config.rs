@@ -1,14 +1,22 @@
 //! Caddy's configuration. Source: <https://caddyserver.com/docs/json/>.
 
+mod handlers;
+mod port_80;
+
 use ipnet::IpNet;
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use skep_service::routes::Route;
 
+use self::handlers::{parse_routes, to_check_server, to_redirect, to_routes};
+pub(super) use self::{
+    handlers::{CHECK_ADDRESS, KEEPS_STREAMS, UPSTREAM_HEADER, format_upstream},
+    port_80::Role,
+};
 use super::{
     Proxy, VOLUME,
-    table::{Address, RouteTable, Upstreams},
+    table::{RouteTable, Translations},
 };
 use crate::digests::short_digest;
 
@@ -16,18 +24,9 @@ const ROUTES: &str = "/apps/http/servers/https/routes";
 
 const HTTP_REDIRECT: &str = "/apps/http/servers/http/routes/0/handle/0/headers/Location/0";
 
+const CA_FILES: &str = "/apps/tls/automation/policies/0/issuers/0/trusted_roots_pem_files";
+
 const CERTIFICATES: &str = "/apps/tls/certificates/load_pem";
-
-/// Without it, each new configuration closes all WebSockets. Caddy has it since 2.7.
-pub(super) const KEEPS_STREAMS: &str = "stream_close_delay";
-
-/// The server for skep's own requests, which only the proxy's container reaches. Its response is `status CODE` if a task
-/// has answered, and otherwise `error REASON`.
-pub(super) const CHECK_ADDRESS: &str = "127.0.0.1:2020";
-
-/// The header in which such a request names its service and port. A service is thus tested before it has a route, and
-/// another service with the same host name cannot answer for it.
-pub(super) const UPSTREAM_HEADER: &str = "Skep-Upstream";
 
 /// The `@id` of a server that opens a connection to a task for each request. Caddy keeps the key, and ignores its value.
 const SINGLE_USE: &str = "skep-single-use-connections";
@@ -87,11 +86,30 @@ impl Config {
         self.0.to_string().into_bytes()
     }
 
-    /// Passes on the `X-Forwarded-*` headers of clients in these networks.
-    pub(super) fn trusting(mut self, networks: &[IpNet]) -> Self {
-        if !networks.is_empty() {
-            self.0["apps"]["http"]["servers"]["https"]["trusted_proxies"] =
-                json!({"source": "static", "ranges": networks});
+    /// Returns a digest that does not depend on the order of its keys.
+    pub(super) fn digest(&self) -> String {
+        let mut sorted = self.0.clone();
+        sorted.sort_all_objects();
+        short_digest(Sha256::digest(sorted.to_string()))
+    }
+
+    fn server(&mut self, name: &str) -> &mut Value {
+        &mut self.0["apps"]["http"]["servers"][name]
+    }
+
+    /// Passes on the `X-Forwarded-*` headers of clients in these networks. The `proxy` decides whether they may also send the
+    /// PROXY protocol.
+    pub(super) fn trusting(mut self, networks: &[IpNet], proxy: &Proxy) -> Self {
+        if networks.is_empty() {
+            return self;
+        }
+        for name in ["http", "https"] {
+            self.server(name)["trusted_proxies"] = json!({"source": "static", "ranges": networks});
+        }
+        if proxy.accepts_proxy_protocol {
+            let wrapper = json!({"wrapper": "proxy_protocol", "allow": networks, "fallback_policy": "REJECT"});
+            self.server("http")["listener_wrappers"] = json!([wrapper]);
+            self.server("https")["listener_wrappers"] = json!([wrapper, {"wrapper": "tls"}]);
         }
         self
     }
@@ -100,7 +118,7 @@ impl Config {
     /// Without safeguards, the proxy's container would run out of ports under load.
     pub(super) fn with_safeguards(mut self, proxy: &Proxy, running: Option<&Self>) -> Self {
         if proxy.has_safeguards || running.is_some_and(|running| !running.reuses_connections()) {
-            self.0["apps"]["http"]["servers"]["https"]["@id"] = SINGLE_USE.into();
+            self.server("https")["@id"] = SINGLE_USE.into();
         }
         self
     }
@@ -110,26 +128,33 @@ impl Config {
     }
 
     /// Replaces the routes, and has certificates ordered for the names that have none of the user's.
-    pub(super) fn with_routes(mut self, table: &RouteTable) -> Self {
+    pub(super) fn with_routes(mut self, table: &RouteTable, translations: &Translations) -> Self {
         // The redirect of plain HTTP has the port of a local cluster.
         let location = self.0.pointer(HTTP_REDIRECT).and_then(Value::as_str).unwrap_or_default();
-        let mut routes = to_routes(table, self.reuses_connections());
+        let mut routes = to_routes(table, translations, self.reuses_connections());
         routes.extend(table.redirects.iter().map(|(name, target)| {
             let redirect = to_redirect(&location.replace("{http.request.host}", target));
             json!({"match": [{"host": [name]}], "handle": [redirect]})
         }));
         routes.push(json!({"handle": [{"handler": "static_response", "status_code": 404}]}));
-        self.0["apps"]["http"]["servers"]["https"]["routes"] = routes.into();
+        self.server("https")["routes"] = routes.into();
+        for name in ["http", "https"] {
+            // A rule for `client_ip` must not believe what a client has written in front of a balancer's entry.
+            let server = self.server(name);
+            let is_strict = !table.rules.is_empty() && server.get("trusted_proxies").is_some();
+            set_key(server, "trusted_proxies_strict", is_strict.then(|| 1.into()));
+        }
         let ordered = Vec::from_iter(
             table.list_names().into_iter().filter(|host| self.find_own_certificate(host).is_none()),
         );
         self.0["apps"]["tls"]["certificates"]["automate"] = ordered.into();
-        self.with_check_server()
+        let role = self.read_role();
+        self.with_check_server().with_role(&role)
     }
 
     /// Adds the server at [`CHECK_ADDRESS`].
     pub(super) fn with_check_server(mut self) -> Self {
-        self.0["apps"]["http"]["servers"]["check"] = to_check_server();
+        *self.server("check") = to_check_server();
         self
     }
 
@@ -162,11 +187,7 @@ impl Config {
 
     /// Returns it for a Caddy before 2.7.
     pub(super) fn closing_streams(mut self) -> Self {
-        let routes = self.0.pointer_mut(ROUTES).and_then(Value::as_array_mut).into_iter().flatten();
-        let handlers = routes.filter_map(|route| route.get_mut("handle")?.as_array_mut()).flatten();
-        for handler in handlers.filter_map(Value::as_object_mut) {
-            handler.retain(|key, _| key != KEEPS_STREAMS);
-        }
+        remove_everywhere(&mut self.0, KEEPS_STREAMS);
         self
     }
 
@@ -177,11 +198,13 @@ impl Config {
             HTTP_REDIRECT,
             "/apps/tls/automation/policies/0/issuers/0/ca",
             "/apps/tls/automation/policies/0/issuers/0/email",
-            "/apps/tls/automation/policies/0/issuers/0/trusted_roots_pem_files",
+            CA_FILES,
+            "/apps/http/servers/https/listener_wrappers",
             "/apps/http/servers/https/@id",
             "/apps/http/servers/https/trusted_proxies",
         ];
         places.into_iter().all(|place| self.0.pointer(place) == other.0.pointer(place))
+            && self.read_role() == other.read_role()
     }
 
     /// Returns whether it serves the same as `other`, in any release of Caddy.
@@ -196,30 +219,26 @@ impl Config {
 
     /// Returns the routes that visitors get.
     pub(super) fn list_routes(&self) -> RouteTable {
-        let parse_dial = |upstream: &Value| {
-            let (service, port) =
-                upstream["dial"].as_str()?.strip_prefix("tasks.")?.split_once(".:")?;
-            Some((service.to_owned(), port.parse().ok()?))
-        };
-        let parse_upstreams = |route: &Value| {
-            let matcher = &route["match"][0];
-            let address = Address::new(
-                matcher["host"][0].as_str()?,
-                matcher["path"][0].as_str().unwrap_or_default(),
-            );
-            let dials = route["handle"].as_array()?.last()?["upstreams"].as_array()?;
-            Some((address, dials.iter().filter_map(parse_dial).collect()))
-        };
-        let parse_redirect = |route: &Value| {
-            let location = route["handle"][0]["headers"]["Location"][0].as_str()?;
-            let target = location.strip_prefix("https://")?.split([':', '{']).next()?;
-            Some((route["match"][0]["host"][0].as_str()?.to_owned(), target.to_owned()))
-        };
-        let routes = self.0.pointer(ROUTES).and_then(Value::as_array).into_iter().flatten();
-        RouteTable {
-            upstreams: routes.clone().filter_map(parse_upstreams).collect(),
-            redirects: routes.filter_map(parse_redirect).collect(),
-        }
+        self.parse_routes().0
+    }
+
+    /// Returns the translations of the rules that its routes have.
+    pub(super) fn list_translations(&self) -> Translations {
+        self.parse_routes().1
+    }
+
+    fn parse_routes(&self) -> (RouteTable, Translations) {
+        parse_routes(self.0.pointer(ROUTES).and_then(Value::as_array).map_or(&[], Vec::as_slice))
+    }
+
+    /// Returns whether visitors get any route.
+    pub(super) fn has_routes(&self) -> bool {
+        !self.list_routes().upstreams.is_empty()
+    }
+
+    /// Returns the path of the file with the CA of the ACME server.
+    pub(super) fn locate_ca(&self) -> Option<&str> {
+        self.0.pointer(CA_FILES)?[0].as_str()
     }
 
     /// Returns the URL of the ACME server; `None` for the local CA.
@@ -242,83 +261,28 @@ impl Config {
     }
 }
 
-/// Caddy takes the first route that matches. In reverse order, each path precedes its own prefixes.
-fn to_routes(table: &RouteTable, reuses_connections: bool) -> Vec<Value> {
-    let to_route = |(Address { host, path }, upstreams): (&Address, &Upstreams)| {
-        let handler = to_handler(upstreams, reuses_connections);
-        if path.is_empty() {
-            return json!({"match": [{"host": [host]}], "handle": [handler]});
-        }
-        json!({
-            "match": [{"host": [host], "path": [path, format!("{path}/*")]}],
-            // The first handler does nothing. It keeps earlier releases from reading this as the route of the whole name.
-            "handle": [{"handler": "vars"}, handler],
-        })
-    };
-    table.upstreams.iter().rev().map(to_route).collect()
-}
-
-fn to_redirect(location: &str) -> Value {
-    json!({"handler": "static_response", "status_code": 308, "headers": {"Location": [location]}})
-}
-
-fn to_report(body: &str) -> Value {
-    json!({"routes": [{"handle": [{"handler": "static_response", "status_code": 200, "body": body}]}]})
-}
-
-/// Returns the address of the tasks of a service.
-pub(super) fn format_upstream(service: &str, port: u16) -> String {
-    format!("tasks.{service}.:{port}")
-}
-
-/// Returns the handler for visitors, which holds a request until a task accepts the connection. Swarm takes a task out of
-/// DNS 2 s before it stops it.
-fn to_handler(services: &Upstreams, reuses_connections: bool) -> Value {
-    let mut sources = Vec::from_iter(services.iter().map(|(service, port)| {
-        json!({"source": "a", "name": format!("tasks.{service}."), "port": port.to_string(), "refresh": "500ms"})
-    }));
-    // Caddy only uses these after a failed lookup.
-    let fallbacks = services.iter().map(|(service, port)| format_upstream(service, *port));
-    let mut handler = to_reverse_proxy(fallbacks, "30s");
-    handler["dynamic_upstreams"] = match sources.len() {
-        1 => sources.remove(0),
-        _ => json!({"source": "multi", "sources": sources}),
-    };
-    handler[KEEPS_STREAMS] = "720h".into();
-    if reuses_connections {
-        // The proxy must close an idle connection before the task does, which is after 2 s for gunicorn.
-        handler["transport"]["keep_alive"] =
-            json!({"idle_timeout": "1s", "max_idle_conns_per_host": 32});
+fn set_key(object: &mut Value, key: &str, value: Option<Value>) {
+    match (object.as_object_mut(), value) {
+        (Some(object), Some(value)) => drop(object.insert(key.into(), value)),
+        (Some(object), None) => object.retain(|own, _| own != key),
+        (None, _) => {}
     }
-    handler
 }
 
-fn to_check_server() -> Value {
-    let mut handler =
-        to_reverse_proxy([format!("{{http.request.header.{UPSTREAM_HEADER}}}")], "3s");
-    handler["transport"]["response_header_timeout"] = "5s".into();
-    handler["headers"] = json!({"request": {"set": {"X-Forwarded-Proto": ["https"]}}});
-    handler["handle_response"] = json!([to_report("status {http.reverse_proxy.status_code}")]);
-    json!({
-        "listen": [CHECK_ADDRESS],
-        "automatic_https": {"disable": true},
-        "routes": [{"handle": [handler]}],
-        "errors": to_report("error {http.error.message}"),
-    })
+fn remove_everywhere(value: &mut Value, key: &str) {
+    set_key(value, key, None);
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|one| remove_everywhere(one, key)),
+        Value::Object(members) => members.values_mut().for_each(|one| remove_everywhere(one, key)),
+        _ => {}
+    }
 }
 
-/// A request that reaches no task is tried at others. A request that a task has received is never repeated, because it may
-/// be what has crashed the task.
-fn to_reverse_proxy(upstreams: impl IntoIterator<Item = String>, try_duration: &str) -> Value {
-    json!({
-        "handler": "reverse_proxy",
-        "upstreams": Vec::from_iter(upstreams.into_iter().map(|address| json!({"dial": address}))),
-        // No request matches, which leaves only failed connections. Source: Caddy, `tryAgain` in `reverseproxy.go`.
-        "load_balancing": {"try_duration": try_duration, "try_interval": "50ms", "retry_match": [{"not": [{}]}]},
-        // If a reused connection closes without a response, Go itself repeats a GET, and a POST is lost. Source: Go,
-        // `shouldRetryRequest` in `net/http`.
-        "transport": {"protocol": "http", "dial_timeout": "1s", "keep_alive": {"enabled": false}},
-    })
+#[cfg(test)]
+impl Config {
+    pub(super) fn with_plain_routes(self, table: &RouteTable) -> Self {
+        self.with_routes(table, &Translations::new())
+    }
 }
 
 #[cfg(test)]
@@ -332,15 +296,15 @@ mod tests {
     fn the_running_configuration_has_all_that_a_store_needs() {
         let settings = Config::of_proxy(&Proxy { https_port: 8443, ..Proxy::default() });
         let table = create_table(&["a.b_web a / www.a", "new a", "api a /api"]);
-        let written = settings.clone().with_routes(&table).closing_streams();
+        let written = settings.clone().with_plain_routes(&table).closing_streams();
         assert!(!written.0.to_string().contains(KEEPS_STREAMS));
         let running = Config::parse(&written.to_bytes()).unwrap();
         assert_eq!(running.list_routes(), table);
         let next = create_table(&["web b / www.b"]);
-        assert!(running.is_same(&settings.clone().with_routes(&table)));
-        let updated = running.with_routes(&next);
+        assert!(running.is_same(&settings.clone().with_plain_routes(&table)));
+        let updated = running.with_plain_routes(&next);
         assert!(updated.0.to_string().contains("https://b:8443{http.request.uri}"));
-        assert!(updated == settings.with_routes(&next));
+        assert!(updated == settings.with_plain_routes(&next));
         assert!(Config::parse(br#"{"apps": {"http": 1}}"#).is_none());
     }
 
@@ -350,7 +314,7 @@ mod tests {
             let proxy = Proxy { has_safeguards, ..Proxy::default() };
             Config::of_proxy(&proxy)
                 .with_safeguards(&proxy, running)
-                .with_routes(&create_table(&["web a"]))
+                .with_plain_routes(&create_table(&["web a"]))
         };
         let plain = configure(false, None);
         let safe = configure(true, Some(&plain));
@@ -370,7 +334,7 @@ mod tests {
             certificates: vec![(issued.certificate_pem, issued.key_pem)],
             ..Proxy::default()
         };
-        let config = Config::of_proxy(&proxy).with_routes(&create_table(&[
+        let config = Config::of_proxy(&proxy).with_plain_routes(&create_table(&[
             "web a.example,b.example / c.example",
             "api b.example /api",
         ]));
@@ -378,12 +342,5 @@ mod tests {
             config.0["apps"]["tls"]["certificates"]["automate"],
             json!(["b.example", "c.example"])
         );
-    }
-
-    #[test]
-    fn the_longest_prefix_comes_first() {
-        let routes = to_routes(&create_table(&["api a /api", "web a", "new a /API/v2"]), false);
-        let paths = Value::from_iter(routes.iter().map(|route| route["match"][0]["path"].clone()));
-        assert_eq!(paths, json!([["/api/v2", "/api/v2/*"], ["/api", "/api/*"], null]));
     }
 }

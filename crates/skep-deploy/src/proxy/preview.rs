@@ -12,7 +12,7 @@ use super::{
     config::Config,
     entrance::{check_hosts, probe_ports},
     services::list_other_routes,
-    table::RouteTable,
+    table::{RouteTable, Translations},
 };
 
 /// The changes of the proxy's configuration.
@@ -72,8 +72,8 @@ impl Proxy {
         let wanted = Config::of_proxy(self)
             .with_safeguards(self, running)
             .keeping_certificates(running, &others)
-            .trusting(&trusted)
-            .with_routes(&table);
+            .trusting(&trusted, self)
+            .with_routes(&table, &Translations::new());
         let mut changes = list_changes(running, &wanted);
         let mut warnings = Vec::new();
         let mut lacking = Vec::from_iter(table.list_names());
@@ -115,8 +115,9 @@ fn is_of_other_release(running: &Config, wanted: &Config) -> bool {
 fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
     let old = running.map(Config::list_routes).unwrap_or_default();
     // This also finds routes that another release has written differently.
-    let has_other_settings =
-        running.is_some_and(|running| !wanted.clone().with_routes(&old).is_same(running));
+    let has_other_settings = running.is_some_and(|running| {
+        !wanted.clone().with_routes(&old, &Translations::new()).is_same(running)
+    });
     let settings = has_other_settings.then(|| "change the settings of the proxy".to_owned());
     wanted.list_routes().list_changes(&old).into_iter().chain(settings).collect()
 }
@@ -128,7 +129,8 @@ mod tests {
 
     #[test]
     fn the_handlers_of_another_release_are_replaced() {
-        let wanted = Config::of_proxy(&Proxy::default()).with_routes(&create_table(&["web a"]));
+        let wanted =
+            Config::of_proxy(&Proxy::default()).with_plain_routes(&create_table(&["web a"]));
         assert!(list_changes(Some(&wanted), &wanted).is_empty());
         let earlier = String::from_utf8(wanted.to_bytes()).unwrap().replace("retry_match", "other");
         let earlier =
@@ -137,6 +139,9 @@ mod tests {
         assert_eq!(list_changes(earlier.as_ref(), &wanted), ["change the settings of the proxy"]);
         let earlier = earlier.unwrap();
         assert!(is_of_other_release(&earlier, &wanted));
-        assert!(!is_of_other_release(&earlier, &wanted.trusting(&["10.0.0.0/8".parse().unwrap()])));
+        assert!(!is_of_other_release(
+            &earlier,
+            &wanted.trusting(&["10.0.0.0/8".parse().unwrap()], &Proxy::default())
+        ));
     }
 }

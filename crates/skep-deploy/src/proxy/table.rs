@@ -5,7 +5,11 @@ use std::{
     fmt,
 };
 
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 use skep_service::routes::Route;
+
+use crate::digests::short_digest;
 
 /// A host name with a path prefix. It is displayed as a URL.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,18 +39,54 @@ pub(super) struct RouteTable {
     pub(super) upstreams: BTreeMap<Address, Upstreams>,
     /// The target of each name that redirects.
     pub(super) redirects: BTreeMap<String, String>,
+    /// The digest of the rules of each address that has some.
+    pub(super) rules: BTreeMap<Address, String>,
+    /// Whether connections are reused, for each address whose route chooses that.
+    pub(super) reuse: BTreeMap<Address, bool>,
+}
+
+/// Caddy's routes for the text of rules, by its digest.
+pub(super) type Translations = BTreeMap<String, Value>;
+
+/// Returns the digest of a route's rules, if it has any.
+pub(super) fn digest_rules(route: &Route) -> Option<String> {
+    (!route.rules.is_empty()).then(|| short_digest(Sha256::digest(&route.rules)))
 }
 
 impl RouteTable {
+    /// Adds routes. If two of them have one address, the rules of the later one count, unless it has none.
     pub(super) fn add(&mut self, routes: &[Route]) {
         for route in routes {
             for host in &route.hosts {
-                let upstreams = self.upstreams.entry(Address::new(host, &route.path)).or_default();
-                upstreams.insert((route.service.clone(), route.port));
+                let address = Address::new(host, &route.path);
+                self.rules.extend(digest_rules(route).map(|digest| (address.clone(), digest)));
+                self.reuse.extend(route.reuses_connections.map(|reuses| (address.clone(), reuses)));
+                self.upstreams
+                    .entry(address)
+                    .or_default()
+                    .insert((route.service.clone(), route.port));
             }
             self.redirects
                 .extend(route.redirects.iter().map(|name| (name.clone(), route.hosts[0].clone())));
         }
+        self.drop_served_redirects();
+    }
+
+    /// Adds the upstreams of `old` that `is_needed` selects by their service. They keep their rules.
+    pub(super) fn keep_upstreams(&mut self, old: &Self, is_needed: impl Fn(&str) -> bool) {
+        for (address, upstreams) in &old.upstreams {
+            for upstream in upstreams.iter().filter(|(service, _)| is_needed(service)) {
+                let is_added =
+                    self.upstreams.entry(address.clone()).or_default().insert(upstream.clone());
+                if is_added && let Some(digest) = old.rules.get(address) {
+                    self.rules.entry(address.clone()).or_insert_with(|| digest.clone());
+                }
+            }
+        }
+        self.drop_served_redirects();
+    }
+
+    fn drop_served_redirects(&mut self) {
         // While a deployment reverses a redirect, the two names must not redirect to each other.
         self.redirects.retain(|name, _| self.upstreams.keys().all(|address| address.host != *name));
     }
@@ -69,6 +109,8 @@ impl RouteTable {
 
     /// Returns the lines of a plan that leads from `old` to this table.
     pub(super) fn list_changes(&self, old: &Self) -> Vec<String> {
+        let options = self.upstreams.keys().flat_map(|one| self.list_option_changes(old, one));
+        let options = Vec::from_iter(options);
         let old = old.describe();
         let new = self.describe();
         let changed = new.iter().filter(|(address, line)| old.get(address) != Some(line));
@@ -77,7 +119,22 @@ impl RouteTable {
             true => format!("stop serving {address}"),
             false => format!("remove the route of {address}"),
         });
-        changed.map(|(_, line)| line.clone()).chain(dropped).collect()
+        changed.map(|(_, line)| line.clone()).chain(options).chain(dropped).collect()
+    }
+
+    fn list_option_changes(&self, old: &Self, address: &Address) -> Vec<String> {
+        let rules = match (old.rules.get(address), self.rules.get(address)) {
+            (None, Some(_)) => Some("add rules to"),
+            (Some(_), None) => Some("remove the rules of"),
+            (before, after) => (before != after).then_some("change the rules of"),
+        };
+        let reuse = match self.reuse.get(address) {
+            after if after == old.reuse.get(address) => None,
+            Some(true) => Some("reuse connections for"),
+            Some(false) => Some("open a connection for each request to"),
+            None => Some("return to the default connections for"),
+        };
+        rules.into_iter().chain(reuse).map(|change| format!("{change} {address}")).collect()
     }
 
     fn describe(&self) -> BTreeMap<Address, String> {
@@ -120,6 +177,22 @@ pub(super) mod tests {
     #[test]
     fn a_redirect_that_is_being_reversed_does_not_loop() {
         assert!(create_table(&["web a / www.a", "web www.a / a"]).redirects.is_empty());
+    }
+
+    #[test]
+    fn an_address_keeps_its_rules_while_the_service_with_them_gets_requests() {
+        let mut ruled = create_route("web a");
+        ruled.rules = "abort".into();
+        let mut old = RouteTable::default();
+        old.add(&[ruled]);
+        for (route, changes) in [
+            ("web a", "remove the rules of https://a"),
+            ("new a", "route https://a to new:80, web:80"),
+        ] {
+            let mut table = create_table(&[route]);
+            table.keep_upstreams(&old, |_| true);
+            assert_eq!(table.list_changes(&old), [changes]);
+        }
     }
 
     #[test]

@@ -22,7 +22,7 @@ use super::{
     config::Config,
     entrance::check_hosts,
     gate::delay_connections,
-    table::RouteTable,
+    table::{RouteTable, Translations},
 };
 
 /// An update of the proxy's configuration. By default, it gets the routes that the services have, and keeps its settings.
@@ -158,15 +158,15 @@ impl RouteUpdate {
             });
         }
         let Some(proxy) = &self.proxy else {
-            return Some(running?.clone().with_routes(&table));
+            return Some(running?.clone().with_routes(&table, &Translations::new()));
         };
         routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
         Some(
             Config::of_proxy(proxy)
                 .with_safeguards(proxy, running)
                 .keeping_certificates(running, &routes)
-                .trusting(trusted)
-                .with_routes(&table),
+                .trusting(trusted, proxy)
+                .with_routes(&table, &Translations::new()),
         )
     }
 }
