@@ -50,7 +50,7 @@ use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
 use skep_service::{
     api::{Service, Task},
-    routes::{PROXY_SERVICE, PROXY_STACK, Route},
+    routes::{PROXY_STACK, Route},
     stack::{self, LocalImage, Project, ResolveImage, SecretFiles, Stacks, Workflow},
 };
 use tokio::sync::OnceCell;
@@ -81,7 +81,7 @@ use crate::{
     images::{ImageSource, ImageTransfer},
     node_program::{Installation, ProgramInstall, Purpose},
     ownership::Checkout,
-    proxy::{self, Proxy},
+    proxy::{Proxy, assignment::Assignment},
     revisions::Revision,
     scheduler,
 };
@@ -98,6 +98,8 @@ pub struct Deployment {
     builds: Vec<build::ImageBuild>,
     /// Whether the node program has turned out to be unavailable for some nodes.
     lacks_program: bool,
+    /// The entrances of the proxy's stack, once it is fitted to a swarm.
+    entrances: Assignment,
     pub(crate) restoration: Option<Box<restoration::Restoration>>,
     /// What the plan of a cluster knows beyond the cluster's record. Its planner sets this.
     pub outlook: Outlook,
@@ -200,6 +202,8 @@ pub struct Preparations {
     pub(crate) routes: Option<Vec<Route>>,
     /// The services whose nodes are all down. The rollout does not wait for them, because no other version would run either.
     pub(crate) stranded: BTreeSet<String>,
+    /// The deployment that was planned instead, because the services of the proxy depend on the swarm.
+    pub(crate) fitted: Option<Box<Deployment>>,
 }
 
 /// A swarm before a deployment.
@@ -274,6 +278,7 @@ impl Deployment {
             workflow,
             builds,
             lacks_program: false,
+            entrances: Assignment::new(),
             restoration: None,
             outlook: Outlook::default(),
         }
@@ -355,6 +360,23 @@ impl Deployment {
             inventory: OnceCell::new(),
             revisions: OnceCell::new(),
         };
+        let fitted = self.fit_entrances(&current)?.map(Box::new);
+        let planned =
+            fitted.as_deref().unwrap_or(self).plan_changes(stacks, current, host, loaded, context);
+        let (plan, needs) = Box::pin(planned).await?;
+        Ok((plan, Preparations { fitted, ..needs }))
+    }
+
+    async fn plan_changes(
+        &self,
+        stacks: &Stacks,
+        current: Current<'_>,
+        host: &HostEngine,
+        loaded: &[ImageSource],
+        context: Context<'_>,
+    ) -> Result<(stack::Plan, Preparations), ClusterError> {
+        let cancel = context.cancel;
+        let access = current.access;
         let mut project = self.project.clone();
         let mut needs = Preparations::default();
         let mut warnings = Vec::new();
@@ -398,11 +420,7 @@ impl Deployment {
         let checks = self.plan_health_checks(&mut project, &current, &choices, &mut needs, cancel);
         warnings.extend(Box::pin(checks).await?);
         Box::pin(self.plan_own_stack(&mut project, &current, &mut needs, cancel)).await?;
-        if self.as_proxy().is_some() && current.find_service(PROXY_SERVICE).is_none() {
-            let node = needs.pins.iter().find_map(|pin| Some(pin.node.as_ref()?.id.as_str()));
-            Box::pin(proxy::entrance::check_free_ports(access, &current.services, node, cancel))
-                .await?;
-        }
+        Box::pin(self.check_new_entrances(&current, &needs, cancel)).await?;
         // A later entry of a service replaces an earlier one.
         let pulled =
             self.workflow.always_pulled.iter().map(|name| (name.clone(), LocalImage::Pushed));
@@ -436,35 +454,6 @@ impl Deployment {
         warnings.extend(needs.unanswered.iter().cloned());
         plan.warnings.extend(warnings);
         Ok((plan, Preparations { builds, ..needs }))
-    }
-
-    /// Attaches the services with host names to the proxy. Returns a warning if there is none.
-    fn plan_routes(
-        &self,
-        project: &mut Project,
-        current: &Current<'_>,
-        needs: &mut Preparations,
-    ) -> Result<Option<String>, ClusterError> {
-        let had_routes =
-            current.services.iter().any(|one| self.is_own(one) && Route::of_service(one).is_some());
-        if had_routes
-            || self.as_proxy().is_some()
-            || !proxy::services::list_routes(project).is_empty()
-        {
-            needs.routes = Some(current.services.iter().filter_map(Route::of_service).collect());
-        }
-        // A host name may move between the stacks of a file.
-        let cluster = current.access.cluster.as_ref().filter(|_| self.outlook.is_owned);
-        let mut replaced =
-            cluster.map(|cluster| cluster.record().stacks.clone()).unwrap_or_default();
-        replaced.retain(|stack| !self.options.kept_stacks.contains(stack));
-        replaced.push(project.stack.clone());
-        proxy::services::attach_services(
-            project,
-            &current.services,
-            &replaced,
-            self.options.proxy.is_some(),
-        )
     }
 
     /// Refuses binds of paths that only this host has, without asking a node.

@@ -2,18 +2,24 @@
 //! services.
 //!
 //! ```text
-//! client ──► ports 80 and 443 of one node ──► Caddy ──► tasks.SERVICE on the proxy's network
+//! client ──► ports 80 and 443 of an entrance ──► Caddy ──► tasks.SERVICE on the proxy's network
 //! ```
 //!
 //! Caddy finds the tasks by DNS, so only a changed route needs a new configuration, which it loads without a restart. Its
-//! volume has the certificates and the last configuration. That pins it to a node, the entrance.
+//! volume has the certificates and the last configuration. That pins it to a node, the entrance. Each further entrance is
+//! another such service: see `docs/internals/design/0026-each-entrance-is-a-service.md`.
 
+pub(crate) mod addresses;
+pub(crate) mod assignment;
 mod caddy;
+pub(crate) mod catch_up;
 mod certificates;
 mod config;
-pub(crate) mod entrance;
+mod entrances;
 mod gate;
 mod image;
+mod loader;
+mod orders;
 mod preview;
 pub(crate) mod requests;
 pub(crate) mod services;
@@ -35,12 +41,15 @@ pub use self::{
 
 #[doc(hidden)]
 pub use self::{
+    entrances::{EntranceState, inspect_entrances, list_spare_entrances},
     image::find_newer_image,
     requests::{RouteAnswer, RouteOutcome, await_routes, request_routes},
 };
 
 /// Where the proxy has its volume.
 pub(crate) const VOLUME: &str = "/data";
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// The proxy of a cluster file.
 #[derive(Debug, Clone)]
@@ -60,8 +69,14 @@ pub struct Proxy {
     /// Whether it gets the settings that would replace the task of an existing proxy. This is the key `safe-deploy`.
     #[doc(hidden)]
     pub has_safeguards: bool,
+    /// The machines at which clients arrive. Without any, the proxy has one entrance, which skep chooses.
+    pub nodes: Vec<String>,
     /// Whether the `trusted_proxies` may send the client's address with the PROXY protocol.
     pub accepts_proxy_protocol: bool,
+    /// Whether its kernel abandons a dead host after 25 s, which replaces the task of an existing proxy. This is part
+    /// of the key `edition`.
+    #[doc(hidden)]
+    pub limits_retransmissions: bool,
 }
 
 impl Default for Proxy {
@@ -74,7 +89,9 @@ impl Default for Proxy {
             routes: Vec::new(),
             trusted_proxies: Vec::new(),
             has_safeguards: false,
+            nodes: Vec::new(),
             accepts_proxy_protocol: false,
+            limits_retransmissions: false,
         }
     }
 }
@@ -92,10 +109,6 @@ pub struct Acme {
 
 impl Default for Acme {
     fn default() -> Self {
-        Self {
-            server: "https://acme-v02.api.letsencrypt.org/directory".into(),
-            ca: None,
-            email: None,
-        }
+        Self { server: LETS_ENCRYPT.into(), ca: None, email: None }
     }
 }

@@ -28,6 +28,7 @@ use skep_service::{
     api::{Id, Service, UpdateState},
     converge::Shortfall,
     make::Resolve,
+    routes::PROXY_STACK,
     schedule::SCHEDULER_STACK,
     spec::ServiceUpdate,
     stack::{Action, Plan, StackError, Stacks, Step},
@@ -133,10 +134,10 @@ impl Rollout {
         loaded: &[ImageSource],
         context: Context<'_>,
     ) -> Result<Arc<Self>, ClusterError> {
-        let (plan, needs) =
+        let (plan, mut needs) =
             Box::pin(deployment.plan(stacks, access, host, loaded, context)).await?;
         Ok(Arc::new(Self {
-            deployment: deployment.clone(),
+            deployment: needs.fitted.take().map_or_else(|| deployment.clone(), |fitted| *fitted),
             stacks: stacks.clone(),
             access: access.clone(),
             plan,
@@ -241,9 +242,10 @@ impl Rollout {
             true => stacks.apply(plan, tell, warn, context.cancel).await,
             false => {
                 let mut workflow = deployment.workflow().clone();
-                // A dependency whose node is down must not keep a broken version running.
+                // A dependency whose node is down must not keep a broken version running, or hold up the other entrances.
+                let is_strict = self.restores().is_none() && plan.stack != PROXY_STACK;
                 for others in workflow.dependencies.values_mut() {
-                    others.retain(|name, _| self.restores().is_none() || self.awaits(name));
+                    others.retain(|name, _| is_strict || self.awaits(name));
                 }
                 stacks.apply_in_order(plan, &workflow, tell, self.limit(context)).await
             }

@@ -16,6 +16,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::files::append_private;
 pub use self::forward::forward_port;
 #[doc(hidden)]
 pub use self::removal_guard::RemovalGuard;

@@ -170,7 +170,8 @@ impl Services {
     ///
     /// # Errors
     /// Errors of `change`; [`ServiceError::Engine`], [`ServiceError::OutOfSequence`].
-    pub(crate) async fn change(
+    #[doc(hidden)]
+    pub async fn change(
         &self,
         service: &Id,
         change: Change<'_>,

@@ -17,6 +17,7 @@ use skep_service::{
     Services,
     api::{Id, Service},
     converge::Shortfall,
+    routes::is_entrance,
     stack::{Action, NAMESPACE_LABEL, StackError, Stacks, Step},
 };
 
@@ -135,7 +136,13 @@ pub(super) async fn settle_others(
         (is_of_file(service) || before.contains(&service.id))
             && !known.iter().any(|short| short.service == service.spec.name)
     };
-    let unhealthy = services.unhealthy(is_meant, cluster.home().now(), context.cancel).await?;
+    let mut unhealthy = services.unhealthy(is_meant, cluster.home().now(), context.cancel).await?;
+    if unhealthy.iter().any(|one| is_entrance(&one.service.spec.name)) {
+        let (all, nodes) =
+            tokio::try_join!(services.list(context.cancel), services.nodes(context.cancel))?;
+        let spare = skep_deploy::proxy::list_spare_entrances(&all, &nodes);
+        unhealthy.retain(|one| !spare.contains(&one.service.spec.name));
+    }
     drop(observation);
     let ids: Vec<_> = unhealthy.into_iter().map(|one| one.service.id).collect();
     Ok(services.converge_all(&ids, context).await?)

@@ -1,9 +1,10 @@
 //! What a deployment leaves undone while nodes are down.
 
-use skep_service::{api::Service, placement::meets_constraints, routes::PROXY_SERVICE};
+use skep_service::{api::Service, placement::meets_constraints, routes::is_entrance};
 use skep_swarm::{Node, NodeState};
 
 use super::{Current, Deployment, Preparations};
+use crate::proxy::list_spare_entrances;
 
 impl Deployment {
     /// Notes the services that cannot run until a node returns. Returns warnings of them, and of the images that it misses.
@@ -26,6 +27,7 @@ impl Deployment {
                 ));
             }
         }
+        needs.stranded.extend(list_spare_entrances(&current.services, &access.nodes));
         for service in desired {
             let Some(node) = find_awaited_node(service, &access.nodes) else { continue };
             let name = &service.spec.name;
@@ -33,10 +35,10 @@ impl Deployment {
             let is_down = current
                 .find_service(name)
                 .is_some_and(|known| find_awaited_node(known, &access.nodes).is_some());
-            // The plan of a cluster file checks all services again at its end. Routes need the proxy before that.
+            // The plan of a cluster file checks all services again at its end. Routes need one entrance before that.
             // A rollback must not wait for a node either.
             if (self.outlook.is_owned && is_down || self.restoration.is_some())
-                && name != PROXY_SERVICE
+                && !is_entrance(name)
             {
                 needs.stranded.insert(name.clone());
             }

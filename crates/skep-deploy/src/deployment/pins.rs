@@ -20,6 +20,7 @@ use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment, Preparations};
+use crate::proxy::assignment::find_node;
 
 /// Volumes that a node keeps.
 #[derive(Debug, Clone)]
@@ -88,6 +89,28 @@ impl Deployment {
         )
     }
 
+    /// Pins each entrance to the machine that the file names. A machine that is not a node yet gets its pin later.
+    fn pin_entrances(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        needs: &mut Preparations,
+    ) {
+        for (entrance, name) in &self.entrances {
+            let volume = entrance.volume();
+            let node = name.as_ref().and_then(|name| find_node(current.access, name));
+            if node.is_none_or(|node| !node.labels.contains_key(&format_label(&volume))) {
+                needs.pins.push(VolumePin {
+                    volumes: [volume.clone()].into(),
+                    node: node.cloned(),
+                    is_empty: true,
+                });
+            }
+            let service = project.services.iter_mut().find(|one| one.name == entrance.service());
+            service.into_iter().for_each(|one| add_constraint(&mut one.spec, &volume));
+        }
+    }
+
     /// Adds constraints to the services of `project`, and the missing labels to `needs`.
     pub(super) async fn plan_pins(
         &self,
@@ -97,6 +120,10 @@ impl Deployment {
         warnings: &mut Vec<String>,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
+        if self.entrances.values().any(Option::is_some) {
+            self.pin_entrances(project, current, needs);
+            return Ok(());
+        }
         let desired = list_desired(project, Some(current));
         if group_volumes(&desired, &BTreeSet::new()).is_empty() {
             return Ok(());

@@ -2,29 +2,44 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use skep_access::ClusterError;
 use skep_service::{
     api::raw_spec,
-    routes::{PROXY_PORTS, PROXY_SERVICE, PROXY_STACK},
-    stack::{ComposeFile, Project, Workflow},
+    routes::{Entrance, PROXY_PORTS, PROXY_STACK, Route, is_entrance},
+    stack::{ComposeFile, Condition, Project, Workflow},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{Current, Deployment, Preparations};
+use crate::proxy::{
+    Proxy, VOLUME,
+    addresses::check_free_ports,
+    assignment::{Assignment, assign_entrances},
+    catch_up, services,
 };
 
-use super::{Current, Deployment};
-use crate::proxy::{Proxy, VOLUME, services};
+/// Each request has a connection of its own, whose port could otherwise stay in use for a minute.
+const REUSES_PORTS: (&str, &str) = ("net.ipv4.tcp_tw_reuse", "1");
+
+/// Data that a dead host does not acknowledge ends its connection after 25 s instead of 15 minutes. Source: Linux,
+/// `ip-sysctl`.
+const LIMITS_RETRANSMISSIONS: (&str, &str) = ("net.ipv4.tcp_retries2", "6");
 
 impl Proxy {
     /// Puts the proxy's stack before `deployments`, and gives it their routes.
     ///
     /// # Errors
-    /// [`ClusterError::Guarded`] if two services have one host name, or one needs a port or the name of the proxy;
+    /// [`ClusterError::Guarded`] if two services have one host name, or one needs a port or the name of the proxy, or the
+    /// image is too old for the settings;
     /// [`ClusterError::Stack`] for an invalid image name.
     pub fn add_to(mut self, deployments: &mut Vec<Deployment>) -> Result<(), ClusterError> {
         check_stacks(deployments)?;
         self.routes =
             deployments.iter().flat_map(|one| services::list_routes(&one.project)).collect();
         services::check_unique(&self.routes, &[])?;
-        let mut own = Deployment::new(self.to_project()?, Workflow::default());
+        let project = self.to_project(&assign_entrances(&self.nodes, &[], None))?;
+        let mut own = Deployment::new(project, Workflow::default());
         own.pins_volumes = true;
         deployments.insert(0, own);
         let proxy = Arc::new(self);
@@ -32,44 +47,128 @@ impl Proxy {
         Ok(())
     }
 
-    fn to_project(&self) -> Result<Project, ClusterError> {
+    fn to_project(&self, entrances: &Assignment) -> Result<Project, ClusterError> {
         // The routing mesh would hide the address of the client.
         let ports =
             PROXY_PORTS.map(|port| json!({"target": port, "published": port, "mode": "host"}));
         let caddy = json!({
             "image": self.image.replace('$', "$$"),
-            "entrypoint": ["caddy", "run", "--resume"],
+            "entrypoint": catch_up::ENTRYPOINT,
             "user": "0",
             "environment": {"XDG_CONFIG_HOME": VOLUME, "XDG_DATA_HOME": VOLUME},
-            "volumes": [format!("data:{}", VOLUME)],
             "ports": ports,
             // The engine asks other servers for a service without tasks.
             "dns_opt": ["timeout:1"],
             "deploy": {"endpoint_mode": "dnsrr"},
         });
-        let text = json!({"services": {"caddy": caddy}, "volumes": {"data": {}}}).to_string();
+        let mut compose = json!({});
+        for suffix in entrances.keys().map(|one| one.suffix()) {
+            let service = &mut compose["services"][format!("caddy{suffix}")];
+            *service = caddy.clone();
+            service["volumes"] = json!([format!("data{suffix}:{VOLUME}")]);
+            compose["volumes"][format!("data{suffix}")] = json!({});
+        }
+        let text = compose.to_string();
         let files = [ComposeFile { name: "the proxy".into(), text }];
         Ok(Project::load(PROXY_STACK, &files, Path::new("/"), &BTreeMap::new())?)
     }
 }
 
 impl Deployment {
-    /// Returns whether the stack has safeguards, and adds the proxy's own. The proxy keeps its safeguards, because the
-    /// projects that share it would otherwise restart it in turn.
+    /// Returns the proxy's stack with the services that this swarm needs. It is `None` for other stacks.
+    pub(super) fn fit_entrances(
+        &self,
+        current: &Current<'_>,
+    ) -> Result<Option<Self>, ClusterError> {
+        let Some(proxy) = self.as_proxy() else { return Ok(None) };
+        let entrances = assign_entrances(&proxy.nodes, &current.services, Some(current.access));
+        let mut fitted = Self { project: proxy.to_project(&entrances)?, entrances, ..self.clone() };
+        // The running entrances are replaced one after another, so that a broken image stops only the first.
+        let names = fitted.entrances.keys().map(|one| one.service());
+        let running = Vec::from_iter(names.filter(|name| current.find_service(name).is_some()));
+        for (index, name) in running.iter().enumerate().skip(1) {
+            let earlier = running[..index].iter().map(|one| (one.clone(), Condition::Healthy));
+            fitted.workflow.dependencies.insert(name.clone(), earlier.collect());
+        }
+        Ok(Some(fitted))
+    }
+
+    /// Returns whether the stack has safeguards, and adds the proxy's own settings. The proxy keeps them, because the projects
+    /// that share it would otherwise restart it in turn.
     pub(super) fn plan_safeguards(&self, project: &mut Project, current: &Current<'_>) -> bool {
-        let (Some(proxy), [caddy]) = (self.as_proxy(), &mut project.services[..]) else {
-            return self.options.has_safeguards;
-        };
-        // Each request has a connection of its own, whose port could otherwise stay in use for a minute.
-        let sysctls = json!({"net.ipv4.tcp_tw_reuse": "1"});
+        for caddy in project.services.iter_mut().filter(|one| is_entrance(&one.name)) {
+            catch_up::keep_secret(&mut caddy.spec, current.find_service(&caddy.name));
+        }
+        let Some(proxy) = self.as_proxy() else { return self.options.has_safeguards };
+        let running = current.services.iter().filter(|one| is_entrance(&one.spec.name));
         let running =
-            current.find_service(PROXY_SERVICE).map(|one| &one.spec.task_template.container_spec);
-        let has_safeguards = proxy.has_safeguards
-            || running.and_then(|one| one.rest.get("Sysctls")) == Some(&sysctls);
-        if has_safeguards {
-            caddy.spec["TaskTemplate"]["ContainerSpec"]["Sysctls"] = sysctls;
+            running.filter_map(|one| one.spec.task_template.container_spec.rest.get("Sysctls"));
+        let is_set =
+            |(key, value): (&str, &str)| running.clone().any(|sysctls| sysctls[key] == value);
+        let has_safeguards = proxy.has_safeguards || is_set(REUSES_PORTS);
+        let limits = proxy.limits_retransmissions || is_set(LIMITS_RETRANSMISSIONS);
+        let sysctls =
+            [has_safeguards.then_some(REUSES_PORTS), limits.then_some(LIMITS_RETRANSMISSIONS)];
+        let sysctls = Map::from_iter(
+            sysctls.into_iter().flatten().map(|(key, value)| (key.into(), value.into())),
+        );
+        for caddy in project.services.iter_mut().filter(|_| !sysctls.is_empty()) {
+            caddy.spec["TaskTemplate"]["ContainerSpec"]["Sysctls"] = Value::Object(sysctls.clone());
         }
         has_safeguards
+    }
+
+    /// Refuses a new entrance whose ports are in use.
+    pub(super) async fn check_new_entrances(
+        &self,
+        current: &Current<'_>,
+        needs: &Preparations,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let is_new = |one: &&Entrance| current.find_service(&one.service()).is_none();
+        for entrance in self.entrances.keys().filter(is_new) {
+            let pin = needs.pins.iter().find(|pin| pin.volumes.contains(&entrance.volume()));
+            let node = pin.and_then(|pin| Some(pin.node.as_ref()?.id.as_str()));
+            check_free_ports(current.access, &current.services, node, cancel).await?;
+        }
+        Ok(())
+    }
+
+    /// Attaches the services with host names to the proxy. Returns warnings of a missing proxy, and of missing rules.
+    pub(super) fn plan_routes(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        needs: &mut Preparations,
+    ) -> Result<Vec<String>, ClusterError> {
+        let routes = services::list_routes(project);
+        let own = current.services.iter().filter(|one| self.is_own(one));
+        let own = Vec::from_iter(own.filter_map(Route::of_service));
+        if !own.is_empty() || !routes.is_empty() || project.stack == PROXY_STACK {
+            needs.routes = Some(current.services.iter().filter_map(Route::of_service).collect());
+        }
+        // A host name may move between the stacks of a file.
+        let cluster = current.access.cluster.as_ref().filter(|_| self.outlook.is_owned);
+        let mut replaced =
+            cluster.map(|cluster| cluster.record().stacks.clone()).unwrap_or_default();
+        replaced.retain(|stack| !self.options.kept_stacks.contains(stack));
+        replaced.push(project.stack.clone());
+        let gets_proxy = self.options.proxy.is_some();
+        let mut warnings = Vec::from_iter(services::attach_services(
+            project,
+            &current.services,
+            &replaced,
+            gets_proxy,
+        )?);
+        let of_file = self.options.proxy.iter().flat_map(|proxy| &proxy.routes);
+        let mut others = services::list_other_routes(&current.services, &replaced);
+        others.extend(of_file.filter(|route| !routes.contains(route)).cloned());
+        warnings.extend(services::check_rules(&routes, &others));
+        for present in own.iter().filter(|_| self.restoration.is_some()) {
+            let restored = routes.iter().find(|one| one.find_shared_host(present).is_some());
+            warnings.extend(restored.and_then(|one| present.warn_of_rollback(one)));
+        }
+        Ok(warnings)
     }
 }
 

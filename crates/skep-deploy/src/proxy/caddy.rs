@@ -3,46 +3,52 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use serde_json::{Value, json};
-use skep_access::{ClusterError, connect::nodes::SwarmAccess};
+use skep_access::ClusterError;
 use skep_context::{Context, Polled, poll_for};
-use skep_service::routes::PROXY_SERVICE;
-use tokio_util::sync::CancellationToken;
+use skep_service::routes::Entrance;
 
-use super::config::{Config, KEEPS_STREAMS, name_ca};
-use crate::tasks::{TaskContainer, find_containers};
+use super::config::{Config, KEEPS_STREAMS};
+use crate::tasks::TaskContainer;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Caddy writes it once it has accepted a configuration, and starts with it.
-const RUNNING_CONFIG: &str = "/data/caddy/autosave.json";
+pub(super) const RUNNING_CONFIG: &str = "/data/caddy/autosave.json";
 
 /// Outside of the volume, so that a rejected one is not kept.
 const NEXT_CONFIG: &str = "/next-config.json";
 
+/// A file that a configuration needs: its path, and its content.
+pub(super) type NeededFile = (String, Vec<u8>);
+
+/// The running task of an entrance.
 pub(super) struct Caddy {
+    pub(super) entrance: Entrance,
+    pub(super) image: String,
     pub(super) container: TaskContainer,
     /// `None` before the first one.
     pub(super) config: Option<Config>,
 }
 
 impl Caddy {
-    /// Returns `None` if the proxy has no running task.
-    pub(super) async fn find(
-        access: &SwarmAccess,
-        cancel: &CancellationToken,
-    ) -> Result<Option<Self>, ClusterError> {
-        let Some(container) = find_containers(access, PROXY_SERVICE, cancel).await?.pop() else {
-            return Ok(None);
-        };
-        let config = Config::parse(&container.read_file(RUNNING_CONFIG, cancel).await?);
-        Ok(Some(Self { container, config }))
+    pub(super) fn node(&self) -> &str {
+        &self.container.node.name
+    }
+
+    pub(super) fn has_routes(&self) -> bool {
+        self.config.as_ref().is_some_and(Config::has_routes)
+    }
+
+    /// Returns whether it serves the same as `config`.
+    pub(super) fn runs(&self, config: &Config) -> bool {
+        self.config.as_ref().is_some_and(|running| running.is_same(config))
     }
 
     /// Loads a configuration, also an unchanged one, which repeats failed orders. `ca` is that of the ACME server.
     pub(super) async fn load(
         &self,
         config: &Config,
-        ca: Option<&str>,
+        ca: Option<&NeededFile>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let mut refusal = self.try_load(config, ca, context).await?;
@@ -60,14 +66,11 @@ impl Caddy {
     async fn try_load(
         &self,
         config: &Config,
-        ca: Option<&str>,
+        ca: Option<&NeededFile>,
         context: Context<'_>,
     ) -> Result<Option<String>, ClusterError> {
         let cancel = context.cancel;
-        let files = ca
-            .map(|pem| (name_ca(pem), pem.into()))
-            .into_iter()
-            .chain([(NEXT_CONFIG.into(), config.to_bytes())]);
+        let files = ca.cloned().into_iter().chain([(NEXT_CONFIG.into(), config.to_bytes())]);
         self.container.write_private(files.collect(), cancel).await?;
         let reload = json!({"Cmd": ["caddy", "reload", "--force", "--config", NEXT_CONFIG]});
         let polled = poll_for(
@@ -104,7 +107,7 @@ impl Caddy {
 }
 
 /// Returns the innermost message in the output of `caddy reload`.
-fn find_reason(output: &str) -> String {
+pub(super) fn find_reason(output: &str) -> String {
     let last = output.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
     let inner = |text: &str, key: &str| {
         let value: Value = serde_json::Deserializer::from_str(&text[text.find('{')?..])

@@ -5,13 +5,10 @@ use std::{collections::BTreeMap, time::SystemTime};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_service::{
-    logs::{LogItem, LogQuery},
-    routes::PROXY_SERVICE,
-};
+use skep_service::logs::{LogItem, LogQuery};
 use tokio_util::sync::CancellationToken;
 
-use super::{caddy::Caddy, config::Config};
+use super::{caddy::Caddy, config::Config, entrances::Entrances};
 
 const DIRECTORY: &str = "/data/caddy/certificates";
 
@@ -25,7 +22,7 @@ const LOG_LINES: u64 = 2000;
 #[non_exhaustive]
 pub struct HostCertificate {
     pub host: String,
-    /// The node of the proxy.
+    /// The node of the entrance.
     pub node: String,
     /// `None` without a certificate.
     pub until: Option<SystemTime>,
@@ -43,22 +40,34 @@ pub(super) struct FailedOrder {
     pub(super) reason: String,
 }
 
-/// Returns the certificate of each name that the proxy serves; none if it does not run.
+/// Returns the certificate of each name at each entrance that runs.
 ///
 /// # Errors
-/// [`ClusterError::Service`], also without a proxy; [`ClusterError::Guarded`] if its node is not reached.
+/// [`ClusterError::Service`], also without a proxy; [`ClusterError::Guarded`] if no entrance is reached.
 pub async fn list_certificates(
     access: &SwarmAccess,
     cancel: &CancellationToken,
 ) -> Result<Vec<HostCertificate>, ClusterError> {
-    let Some(caddy) = Caddy::find(access, cancel).await? else { return Ok(Vec::new()) };
+    let mut running = Entrances::require(access, cancel).await?.running;
+    running.sort_by_key(|caddy| caddy.entrance);
+    let each = running.iter().map(|caddy| list_of_entrance(access, caddy, cancel));
+    Ok(try_join_all(Vec::from_iter(each)).await?.concat())
+}
+
+async fn list_of_entrance(
+    access: &SwarmAccess,
+    caddy: &Caddy,
+    cancel: &CancellationToken,
+) -> Result<Vec<HostCertificate>, ClusterError> {
     let Some(config) = &caddy.config else { return Ok(Vec::new()) };
-    let (expiries, mut failures) =
-        tokio::try_join!(caddy.read_expiries(config, cancel), list_failures(access, cancel))?;
+    let (expiries, mut failures) = tokio::try_join!(
+        caddy.read_expiries(config, cancel),
+        list_failures(access, caddy, cancel)
+    )?;
     let each = expiries.into_iter().map(|(host, until)| {
         let is_ordered = config.find_own_certificate(&host).is_none();
         HostCertificate {
-            node: caddy.container.node.name.clone(),
+            node: caddy.node().into(),
             until,
             is_local: is_ordered && config.acme_server().is_none(),
             failure: failures.remove(&host).filter(|_| is_ordered).map(|order| order.reason),
@@ -76,7 +85,8 @@ pub async fn read_local_root(
     access: &SwarmAccess,
     cancel: &CancellationToken,
 ) -> Result<Vec<u8>, ClusterError> {
-    let Some(caddy) = Caddy::find(access, cancel).await? else { return Ok(Vec::new()) };
+    let entrances = Entrances::require(access, cancel).await?;
+    let Some(caddy) = entrances.running.first() else { return Ok(Vec::new()) };
     caddy.container.read_file(LOCAL_ROOT, cancel).await
 }
 
@@ -117,10 +127,11 @@ fn name_issuer(url: &str) -> String {
 /// Returns the names whose last order has failed.
 pub(super) async fn list_failures(
     access: &SwarmAccess,
+    caddy: &Caddy,
     cancel: &CancellationToken,
 ) -> Result<BTreeMap<String, FailedOrder>, ClusterError> {
     let services = access.services();
-    let source = services.log_source(PROXY_SERVICE, cancel).await?;
+    let source = services.log_source(&caddy.entrance.service(), cancel).await?;
     let log =
         services.log(&source, &LogQuery { since: None, tail: Some(LOG_LINES) }, cancel).await?;
     Ok(parse_failures(log.iter().filter_map(|item| match item {

@@ -75,6 +75,20 @@ impl Config {
         }}))
     }
 
+    /// Returns the settings of a file, with those that the `running` proxy keeps for the routes of `others`. The `trusted`
+    /// networks replace the file's.
+    pub(super) fn plan_settings(
+        proxy: &Proxy,
+        trusted: &[IpNet],
+        running: Option<&Self>,
+        others: &[Route],
+    ) -> Self {
+        Self::of_proxy(proxy)
+            .with_safeguards(proxy, running)
+            .keeping_certificates(running, others)
+            .trusting(trusted, proxy)
+    }
+
     /// Returns `None` for a configuration that skep has not written.
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let value: Value = serde_json::from_slice(bytes).ok()?;
@@ -116,7 +130,7 @@ impl Config {
 
     /// Stops the reuse of connections to tasks if the proxy has safeguards, or had them in its `running` configuration.
     /// Without safeguards, the proxy's container would run out of ports under load.
-    pub(super) fn with_safeguards(mut self, proxy: &Proxy, running: Option<&Self>) -> Self {
+    fn with_safeguards(mut self, proxy: &Proxy, running: Option<&Self>) -> Self {
         if proxy.has_safeguards || running.is_some_and(|running| !running.reuses_connections()) {
             self.server("https")["@id"] = SINGLE_USE.into();
         }
@@ -159,7 +173,7 @@ impl Config {
     }
 
     /// Adds the user's certificates that `running` has for the host names of `others`, unless it has its own for them.
-    pub(super) fn keeping_certificates(mut self, running: Option<&Self>, others: &[Route]) -> Self {
+    fn keeping_certificates(mut self, running: Option<&Self>, others: &[Route]) -> Self {
         let Some(running) = running else { return self };
         for host in others.iter().flat_map(Route::list_names) {
             let Some(pem) = running.find_own_certificate(host) else { continue };

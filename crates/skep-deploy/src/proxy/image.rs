@@ -6,7 +6,10 @@ use serde_json::Value;
 use skep_access::ClusterError;
 use skep_context::scaled;
 use skep_engine::Engine;
-use skep_service::{Services, routes::PROXY_SERVICE};
+use skep_service::{
+    Services,
+    routes::{PROXY_SERVICE, is_entrance},
+};
 use tokio_util::sync::CancellationToken;
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,7 +23,12 @@ pub async fn find_newer_image(
     manager: &Engine,
     cancel: &CancellationToken,
 ) -> Result<Option<String>, ClusterError> {
-    let proxy = Services::new(manager).service(PROXY_SERVICE, cancel).await?;
+    let client = Services::new(manager);
+    let proxy = match client.list(cancel).await?.into_iter().find(|one| is_entrance(&one.spec.name))
+    {
+        Some(entrance) => entrance,
+        None => client.service(PROXY_SERVICE, cancel).await?,
+    };
     let Some((name, running)) = split_digest(&proxy.spec.task_template.container_spec.image) else {
         return Ok(None);
     };

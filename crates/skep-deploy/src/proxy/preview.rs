@@ -1,17 +1,20 @@
 //! What a cluster file would change in the proxy.
 
-use std::time::SystemTime;
+use std::{collections::BTreeMap, time::SystemTime};
 
+use futures_util::future::{join_all, try_join_all};
 use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
-use skep_service::routes::PROXY_SERVICE;
+use skep_service::routes::{Entrance, Route};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Proxy,
+    addresses::{check_hosts, probe_ports},
+    assignment::assign_entrances,
     caddy::Caddy,
-    config::Config,
-    entrance::{check_hosts, probe_ports},
-    services::list_other_routes,
+    config::{Config, Role},
+    entrances::Entrances,
+    services::{check_rules, list_other_routes},
     table::{RouteTable, Translations},
 };
 
@@ -33,7 +36,8 @@ impl Proxy {
     /// the file's. Changes nothing.
     ///
     /// # Errors
-    /// [`ClusterError::Service`], [`ClusterError::Engine`].
+    /// [`ClusterError::Service`], [`ClusterError::Engine`]; [`ClusterError::Guarded`] for invalid rules, an entrance that is
+    /// not a node, or a Caddy that is too old.
     pub async fn preview(
         &self,
         record: &ClusterRecord,
@@ -42,67 +46,140 @@ impl Proxy {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<ProxyPreview, ClusterError> {
-        let mut table = RouteTable::default();
-        table.add(&self.routes);
-        let mut caddy = None;
-        let mut others = Vec::new();
+        self.check_nodes(record)?;
+        let mut entrances = Entrances::default();
         if let Some(access) = access {
-            let services = access.services().list(cancel).await?;
-            others = list_other_routes(&services, &[stacks, &record.stacks].concat());
-            table.add(&others);
-            if services.iter().any(|one| one.spec.name == PROXY_SERVICE) {
-                caddy = match Caddy::find(access, cancel).await {
-                    Ok(Some(caddy)) => Some(caddy),
-                    // Earlier steps may bring it back.
-                    Ok(None) | Err(ClusterError::Guarded { .. }) => {
-                        return Ok(ProxyPreview {
-                            changes: vec!["check its routes once it runs".into()],
-                            ..ProxyPreview::default()
-                        });
-                    }
-                    Err(error) => return Err(error),
-                };
-            }
-        }
-        let running = caddy.as_ref().and_then(|caddy| caddy.config.as_ref());
-        let trusted = match &caddy {
-            Some(caddy) => caddy.exclude_bridge(&self.trusted_proxies, cancel).await?,
-            None => Vec::new(),
-        };
-        let wanted = Config::of_proxy(self)
-            .with_safeguards(self, running)
-            .keeping_certificates(running, &others)
-            .trusting(&trusted, self)
-            .with_routes(&table, &Translations::new());
-        let mut changes = list_changes(running, &wanted);
-        let mut warnings = Vec::new();
-        let mut lacking = Vec::from_iter(table.list_names());
-        let entrance = match &caddy {
-            Some(caddy) => {
-                let expiries = caddy.read_expiries(&wanted, cancel).await?;
-                lacking.retain(|host| expiries.get(host).copied().flatten() < Some(now));
-                caddy.container.node.name.clone()
-            }
-            None => {
-                let machine = self.choose_entrance(record).await;
-                if let Some(machine) =
-                    machine.filter(|_| access.is_none() && record.driver.adopts_hosts())
-                {
-                    warnings = probe_ports(machine).await;
+            entrances = match Entrances::find(access, cancel).await {
+                Ok(found) if found.absent.is_empty() || !found.running.is_empty() => found,
+                // Earlier steps may bring it back.
+                Ok(_) | Err(ClusterError::Guarded { .. }) => {
+                    return Ok(ProxyPreview {
+                        changes: vec!["check its routes once it runs".into()],
+                        ..ProxyPreview::default()
+                    });
                 }
-                machine.map_or_else(String::new, |machine| machine.name.to_string())
-            }
-        };
+                Err(error) => return Err(error),
+            };
+        }
+        let others = list_other_routes(&entrances.services, &[stacks, &record.stacks].concat());
+        let wanted = Box::pin(self.plan_config(&entrances, &others, cancel)).await?;
+        let assigned = assign_entrances(&self.nodes, &entrances.services, access);
+        let staying = Vec::from_iter(assigned.keys().copied());
+        let mut preview = self.compare_configs(&entrances, &staying, &wanted, cancel).await?;
+
+        let mut nodes = self.nodes.clone();
+        if nodes.is_empty() {
+            let running = entrances.running.iter().find(|caddy| staying.contains(&caddy.entrance));
+            nodes.push(match running {
+                Some(caddy) => caddy.node().into(),
+                None => self
+                    .choose_entrance(record)
+                    .await
+                    .map(|one| one.name.to_string())
+                    .unwrap_or_default(),
+            });
+        }
+        if access.is_none() && record.driver.adopts_hosts() {
+            let each = nodes.iter().filter_map(|name| record.machine(name)).map(probe_ports);
+            preview.warnings = join_all(Vec::from_iter(each)).await.concat();
+        }
+        let orders = count_lacking(&entrances, &staying, &wanted, now, cancel).await?;
         let issuer = wanted.acme_server().unwrap_or("the proxy's own CA");
-        lacking.retain(|host| wanted.find_own_certificate(host).is_none());
-        changes.extend(
-            lacking.iter().map(|host| format!("order a certificate for {host} from {issuer}")),
-        );
-        warnings.extend(check_hosts(&self.list_hosts(), &entrance, record).await);
-        let is_upkeep = changes.len() == 1
-            && running.is_some_and(|running| is_of_other_release(running, &wanted));
-        Ok(ProxyPreview { changes, warnings, is_upkeep })
+        preview.changes.extend(orders.iter().map(|(host, count)| match count {
+            1 => format!("order a certificate for {host} from {issuer}"),
+            _ => format!("order {count} certificates for {host} from {issuer}"),
+        }));
+        preview.is_upkeep &= orders.is_empty();
+        preview.warnings.extend(check_hosts(&self.list_hosts(), &nodes, record).await);
+        preview.warnings.extend(check_rules(&self.routes, &others));
+        Ok(preview)
     }
+
+    fn check_nodes(&self, record: &ClusterRecord) -> Result<(), ClusterError> {
+        let known = record.machines.iter().filter(|one| one.role.is_some());
+        let known = Vec::from_iter(known.map(|one| one.name.as_str()));
+        let Some(name) = self.nodes.iter().find(|name| !known.contains(&name.as_str())) else {
+            return Ok(());
+        };
+        let text = format!("`nodes` of [proxy] has `{}`, which is not a node", name.escape_debug());
+        Err(ClusterError::refusal(text, format!("list some of these: {}", known.join(", "))))
+    }
+
+    /// Returns the configuration for the file's routes and the `others`.
+    async fn plan_config(
+        &self,
+        entrances: &Entrances,
+        others: &[Route],
+        cancel: &CancellationToken,
+    ) -> Result<Config, ClusterError> {
+        let routes = [&self.routes, others].concat();
+        let mut table = RouteTable::default();
+        table.add(&routes);
+        let running = entrances.find_config();
+        let translations = running.map_or_else(Translations::new, Config::list_translations);
+        let trusted = entrances.exclude_bridges(&self.trusted_proxies, cancel).await?;
+        let settings = Config::plan_settings(self, &trusted, running, others);
+        Ok(settings.with_routes(&table, &translations))
+    }
+
+    /// Returns the changes of the first entrance, and names the others if only they differ.
+    async fn compare_configs(
+        &self,
+        entrances: &Entrances,
+        staying: &[Entrance],
+        wanted: &Config,
+        cancel: &CancellationToken,
+    ) -> Result<ProxyPreview, ClusterError> {
+        let choose = |entrance| wanted.clone().with_role(&Role::among(entrance, staying));
+        let Some(first) = entrances.running.first() else {
+            return Ok(ProxyPreview {
+                changes: list_changes(None, wanted),
+                ..ProxyPreview::default()
+            });
+        };
+        let own = choose(first.entrance);
+        let mut changes = list_changes(first.config.as_ref(), &own);
+        let is_upkeep = changes.len() == 1
+            && first.config.as_ref().is_some_and(|running| is_of_other_release(running, &own));
+        if changes.is_empty() {
+            let behind =
+                entrances.running[1..].iter().filter(|one| !one.runs(&choose(one.entrance)));
+            let off = entrances
+                .absent
+                .iter()
+                .filter(|one| one.is_off() && !one.has_archive_of(&choose(one.entrance)));
+            let behind = behind.map(|one| (one.entrance, one.node()));
+            let all = behind.chain(off.map(|one| (one.entrance, one.name_node())));
+            let all = all.filter(|(entrance, _)| staying.contains(entrance));
+            changes.extend(
+                all.map(|(_, node)| {
+                    format!("give the entrance on {node} the routes of the others")
+                }),
+            );
+        }
+        Ok(ProxyPreview { changes, is_upkeep, ..ProxyPreview::default() })
+    }
+}
+
+/// Returns the number of certificates that the `staying` entrances must order for each name. An absent one is unknown.
+async fn count_lacking(
+    entrances: &Entrances,
+    staying: &[Entrance],
+    wanted: &Config,
+    now: SystemTime,
+    cancel: &CancellationToken,
+) -> Result<BTreeMap<String, usize>, ClusterError> {
+    let running = entrances.running.iter().filter(|caddy| staying.contains(&caddy.entrance));
+    let each = running.map(|caddy: &Caddy| caddy.list_lacking(wanted, now, cancel));
+    let mut lacking = try_join_all(Vec::from_iter(each)).await?.concat();
+    let existing = entrances.list_all();
+    for _ in staying.iter().filter(|one| !existing.contains(one)) {
+        let names = wanted.list_routes().list_names().into_iter();
+        lacking.extend(names.filter(|name| wanted.find_own_certificate(name).is_none()));
+    }
+    let mut counts = BTreeMap::new();
+    lacking.into_iter().for_each(|name| *counts.entry(name).or_default() += 1);
+    Ok(counts)
 }
 
 /// Returns whether two configurations differ, although their routes and the user's settings are the same.
@@ -116,7 +193,7 @@ fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
     let old = running.map(Config::list_routes).unwrap_or_default();
     // This also finds routes that another release has written differently.
     let has_other_settings = running.is_some_and(|running| {
-        !wanted.clone().with_routes(&old, &Translations::new()).is_same(running)
+        !wanted.clone().with_routes(&old, &running.list_translations()).is_same(running)
     });
     let settings = has_other_settings.then(|| "change the settings of the proxy".to_owned());
     wanted.list_routes().list_changes(&old).into_iter().chain(settings).collect()

@@ -11,7 +11,7 @@ use skep_context::{Context, scaled};
 use skep_service::{
     api::{Mode, Service},
     converge::Shortfall,
-    routes::{HEALTH_PATH_LABEL, PROXY_SERVICE, Route},
+    routes::{HEALTH_PATH_LABEL, Route},
 };
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -19,8 +19,9 @@ use tokio_util::sync::CancellationToken;
 use super::{
     caddy::{Caddy, POLL_INTERVAL},
     config::{CHECK_ADDRESS, UPSTREAM_HEADER, format_upstream},
+    entrances::Entrances,
+    services::has_proxy,
 };
-use crate::tasks::find_containers;
 
 /// It is longer than the proxy's own limits for such a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,6 +35,8 @@ pub struct RouteAnswer {
     is_public: bool,
     /// The path and query of the request.
     path: String,
+    /// The node of the entrance with the outcome, if other entrances have a better one.
+    entrance: Option<String>,
     pub outcome: RouteOutcome,
 }
 
@@ -69,6 +72,18 @@ impl RouteOutcome {
         matches!(self, Self::Unreached(_))
     }
 
+    /// Returns a number that is higher for an outcome that the user needs to know more urgently.
+    fn rank(&self) -> u8 {
+        match self {
+            Self::Answered(..500) => 0,
+            Self::Unknown(_) | Self::Unsupported(_) => 1,
+            Self::Silent(_) => 2,
+            Self::Answered(_) => 3,
+            Self::Unrouted => 4,
+            Self::Unreached(_) => 5,
+        }
+    }
+
     /// Reads the exit code and the output of `wget`.
     fn parse(code: i64, output: &str) -> Self {
         let unknown = || Self::Unknown(format!("`wget` in the proxy has printed `{output}`"));
@@ -100,7 +115,8 @@ impl RouteOutcome {
 
 impl RouteAnswer {
     fn url(&self) -> String {
-        format!("https://{}{}", self.host, self.path)
+        let entrance = self.entrance.as_ref().map(|node| format!(" at {node}"));
+        format!("https://{}{}{}", self.host, self.path, entrance.unwrap_or_default())
     }
 
     /// Returns the service, if it has answered with a server error.
@@ -185,6 +201,7 @@ async fn request_services(
                 host: host.clone(),
                 is_public,
                 path: route.path.clone(),
+                entrance: None,
                 outcome: RouteOutcome::Unknown(String::new()),
             }));
         }
@@ -264,10 +281,9 @@ async fn request_once(
 ) -> Result<Vec<RouteAnswer>, ClusterError> {
     let (_observation, access) = &access.observe(&[]);
     let client = access.services();
-    // The requests find the proxy's container in the same answers.
-    let proxy = find_containers(access, PROXY_SERVICE, cancel);
-    let mut services = tokio::join!(client.list(cancel), proxy).0?;
-    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
+    // The requests find the proxy's containers in the same answers.
+    let mut services = tokio::join!(client.list(cancel), Entrances::list_tasks(access, cancel)).0?;
+    let has_proxy = has_proxy(&services);
     services.retain(|one| has_proxy && routes.iter().any(|route| route.service == one.spec.name));
     request_services(access, &services, are_public, cancel).await
 }
@@ -287,7 +303,7 @@ pub(crate) async fn list_unreached(
     cancel: &CancellationToken,
 ) -> Result<UnreachedServices, ClusterError> {
     let mut services = access.services().list(cancel).await?;
-    let has_proxy = services.iter().any(|one| one.spec.name == PROXY_SERVICE);
+    let has_proxy = has_proxy(&services);
     services.retain(|one| has_proxy && is_selected(one));
     let answers = request_routes(access, &services, cancel).await?;
     let list = |matches: fn(&RouteOutcome) -> bool| {
@@ -346,27 +362,49 @@ async fn wants_tasks(
     })
 }
 
-/// Updates the outcomes. It looks for the proxy each time, because its task may have been replaced.
+/// Updates the outcomes. It looks for the entrances each time, because their tasks may have been replaced.
 async fn send_requests(
     access: &SwarmAccess,
     mut answers: Vec<&mut RouteAnswer>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let caddy = &Caddy::find(access, cancel).await;
-    let engine =
-        caddy.iter().flatten().next().map_or(&access.manager, |one| &one.container.node.engine);
+    let entrances = &Entrances::find(access, cancel).await;
+    let first = entrances.iter().flat_map(|all| &all.running).next();
+    let engine = first.map_or(&access.manager, |one| &one.container.node.engine);
     for chunk in answers.chunks_mut(engine.concurrency()) {
         let each = chunk.iter_mut().map(|answer| async move {
-            let outcome = match caddy {
-                Ok(Some(caddy)) => caddy.request(answer, cancel).await,
-                Ok(None) => RouteOutcome::Unreached("the proxy has no running task".into()),
-                Err(error) => RouteOutcome::Unknown(with_causes(error)),
+            let (outcome, entrance) = match entrances {
+                Ok(entrances) => entrances.request(answer, cancel).await,
+                Err(error) => (RouteOutcome::Unknown(with_causes(error)), None),
             };
+            answer.entrance = entrance;
             answer.outcome.update(outcome);
         });
         join_all(Vec::from_iter(each)).await;
     }
     if cancel.is_cancelled() { Err(ClusterError::Cancelled) } else { Ok(()) }
+}
+
+impl Entrances {
+    /// Returns the worst outcome at the running entrances, and its node if another entrance has a better one.
+    async fn request(
+        &self,
+        answer: &RouteAnswer,
+        cancel: &CancellationToken,
+    ) -> (RouteOutcome, Option<String>) {
+        // A new entrance gets its routes last, and no visitor before that.
+        let needs_routes = answer.is_public && self.running.iter().any(Caddy::has_routes);
+        let asked = self.running.iter().filter(|caddy| !needs_routes || caddy.has_routes());
+        let each =
+            asked.map(|caddy| async move { (caddy.request(answer, cancel).await, caddy.node()) });
+        let mut outcomes = join_all(Vec::from_iter(each)).await;
+        outcomes.sort_by_key(|(outcome, _)| outcome.rank());
+        let Some((worst, node)) = outcomes.pop() else {
+            return (RouteOutcome::Unreached("the proxy has no running task".into()), None);
+        };
+        let differs = outcomes.first().is_some_and(|(best, _)| best.rank() < worst.rank());
+        (worst, differs.then(|| node.into()))
+    }
 }
 
 impl Caddy {

@@ -4,7 +4,7 @@ use serde_json::json;
 use skep_access::ClusterError;
 use skep_service::{
     api::{PortProtocol, PublishedPort, Service},
-    routes::{PROXY_PORTS, PROXY_SERVICE, Route},
+    routes::{PROXY_PORTS, Route, is_entrance},
     stack::{NAMESPACE_LABEL, Project},
 };
 
@@ -14,8 +14,21 @@ pub(crate) fn list_routes(project: &Project) -> Vec<Route> {
     project.services.iter().filter_map(|one| Route::of_spec(&one.spec)).collect()
 }
 
+pub(crate) fn has_proxy(services: &[Service]) -> bool {
+    services.iter().any(|one| is_entrance(&one.spec.name))
+}
+
+/// Returns a warning for each path that lacks a rule of its host name, if one of `routes` is involved.
+pub(crate) fn check_rules(routes: &[Route], others: &[Route]) -> Vec<String> {
+    let own = routes
+        .iter()
+        .flat_map(|route| routes.iter().chain(others).map(move |other| (route, other)));
+    let of_others = others.iter().flat_map(|other| routes.iter().map(move |route| (other, route)));
+    own.chain(of_others).filter_map(|(route, other)| route.warn_of_other_path(other)).collect()
+}
+
 /// Returns the routes of the services that are not part of `stacks`.
-pub(super) fn list_other_routes(services: &[Service], stacks: &[String]) -> Vec<Route> {
+pub(crate) fn list_other_routes(services: &[Service], stacks: &[String]) -> Vec<Route> {
     let is_other = |one: &&Service| {
         one.spec.labels.get(NAMESPACE_LABEL).is_none_or(|own| !stacks.contains(own))
     };
@@ -82,7 +95,7 @@ pub(crate) fn attach_services(
 ) -> Result<Option<String>, ClusterError> {
     let routes = list_routes(project);
     let Some(first) = routes.first() else { return Ok(None) };
-    if !gets_proxy && services.iter().all(|one| one.spec.name != PROXY_SERVICE) {
+    if !gets_proxy && !has_proxy(services) {
         let host = &first.hosts[0];
         return Ok(Some(format!(
             "https://{host} is not served: only a cluster file gives the swarm a proxy"

@@ -1,16 +1,17 @@
 //! The clients whose `X-Forwarded-*` headers the proxy passes on.
 
+use futures_util::future::try_join_all;
 use ipnet::IpNet;
 use serde_json::Value;
 use skep_access::ClusterError;
 use tokio_util::sync::CancellationToken;
 
-use super::caddy::Caddy;
+use super::entrances::Entrances;
 
-impl Caddy {
-    /// Returns `networks` without the bridge of the proxy's node. The engine relays all IPv6 clients from an address of
-    /// that bridge, so trusting it would let any of them choose its address.
-    pub(super) async fn exclude_bridge(
+impl Entrances {
+    /// Returns `networks` without the bridges of the entrances' nodes. The engine relays all IPv6 clients from an address of
+    /// its bridge, so trusting that would let any of them choose its address.
+    pub(super) async fn exclude_bridges(
         &self,
         networks: &[IpNet],
         cancel: &CancellationToken,
@@ -19,9 +20,11 @@ impl Caddy {
         if networks.is_empty() {
             return Ok(networks);
         }
-        let engine = &self.container.node.engine;
-        let bridge: Value = engine.get_json("/networks/docker_gwbridge", &[], cancel).await?;
-        let pools = bridge["IPAM"]["Config"].as_array().into_iter().flatten();
+        let engines = self.running.iter().map(|caddy| &caddy.container.node.engine);
+        let each = engines.map(|engine| engine.get_json("/networks/docker_gwbridge", &[], cancel));
+        let bridges: Vec<Value> = try_join_all(Vec::from_iter(each)).await?;
+        let pools =
+            bridges.iter().filter_map(|bridge| bridge["IPAM"]["Config"].as_array()).flatten();
         for subnet in pools.filter_map(|pool| pool["Subnet"].as_str()?.parse().ok()) {
             networks = networks.into_iter().flat_map(|network| subtract(network, subnet)).collect();
         }

@@ -1,27 +1,22 @@
 //! Gives the proxy the routes of the swarm's services.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::ControlFlow,
-    sync::Arc,
-    time::SystemTime,
-};
+use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use ipnet::IpNet;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_context::{Context, Polled, poll_for};
+use skep_context::Context;
 use skep_service::{
     api::{Service, UpdateState},
-    routes::{PROXY_SERVICE, Route},
+    routes::Route,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     Proxy,
-    caddy::{Caddy, POLL_INTERVAL},
-    certificates::{FailedOrder, list_failures},
-    config::Config,
-    entrance::check_hosts,
-    gate::delay_connections,
+    caddy::NeededFile,
+    config::{Config, Role, name_ca},
+    entrances::{AbsentEntrance, Entrances},
+    loader::Loader,
     table::{RouteTable, Translations},
 };
 
@@ -32,6 +27,8 @@ pub struct RouteUpdate {
     pub(crate) proxy: Option<Arc<Proxy>>,
     /// Routes that services are about to get.
     pub(crate) coming: Vec<Route>,
+    /// Routes that the proxy only gets later, and whose rules it must accept now.
+    pub(crate) announced: Vec<Route>,
     /// Whether tasks may run that need the previous routes.
     pub(crate) keeps_previous: bool,
     /// The services of a failed deployment. Their new paths take no requests from the services that have them now.
@@ -55,11 +52,11 @@ impl RouteUpdate {
         Self { proxy: settings.map(Arc::new), ..Self::default() }
     }
 
-    /// Loads the configuration if it differs. Does nothing in a swarm without a proxy.
+    /// Loads the configuration into one entrance after another, where it differs. Does nothing in a swarm without a proxy.
     ///
     /// # Errors
     /// [`ClusterError::Proxy`] if the proxy rejects it, or gets no certificate; [`ClusterError::SeveralNotConverged`] if it
-    /// does not run.
+    /// does not run; [`ClusterError::Guarded`] for invalid rules.
     pub async fn run(
         &self,
         access: &SwarmAccess,
@@ -67,61 +64,61 @@ impl RouteUpdate {
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let cancel = context.cancel;
-        let client = access.services();
-        let (services, caddy) = tokio::join!(client.list(cancel), Caddy::find(access, cancel));
-        let services = services?;
-        let Some(service) = services.iter().find(|one| one.spec.name == PROXY_SERVICE) else {
+        let entrances = Box::pin(await_entrances(access, context)).await?;
+        let Some(config) = Box::pin(self.prepare_config(&entrances, cancel)).await? else {
             return Ok(());
         };
-        let caddy = match caddy? {
-            Some(caddy) => caddy,
-            None => wait_for_proxy(access, service, context).await?,
-        };
-        let trusted = match &self.proxy {
-            Some(proxy) => caddy.exclude_bridge(&proxy.trusted_proxies, cancel).await?,
-            None => Vec::new(),
-        };
-        let Some(config) = self.plan_config(caddy.config.as_ref(), &services, &trusted) else {
-            return Ok(());
-        };
-        let mut lacking = Vec::new();
-        let mut earlier = BTreeMap::new();
-        if self.awaits_certificates {
-            lacking = list_lacking(&caddy, &config, now, context).await?;
+        let ca = self.find_ca(&entrances, &config, cancel).await?;
+        let mut staying = entrances.list_all();
+        staying.retain(|one| !self.leaving.contains(&one.service()));
+        let loader = Loader { access, entrances: &entrances, staying, config, ca, context };
+        if self.only_enables_checks || entrances.running.len() > 1 {
+            Box::pin(loader.prepare(self.only_enables_checks)).await?;
         }
-        if !lacking.is_empty() {
-            earlier = list_failures(access, cancel).await?;
+        match self.only_enables_checks {
+            true => Ok(()),
+            false => Box::pin(loader.update(self.awaits_certificates, now)).await,
         }
-        // Caddy itself waits for minutes or hours before it repeats an order.
-        let repeats_orders = lacking.iter().any(|host| earlier.contains_key(host));
-        if repeats_orders || caddy.config.as_ref().is_none_or(|running| !running.is_same(&config)) {
-            let ca = self.proxy.as_ref().and_then(|proxy| proxy.acme.as_ref()?.ca.as_deref());
-            let action = match self.only_enables_checks {
-                true => "preparing the proxy",
-                false => "updating the routes of the proxy",
-            };
-            let step = context.events.step(&caddy.container.node.name, action);
-            let load = Box::pin(caddy.load(&config, ca, context));
-            let has_visitors =
-                caddy.config.as_ref().is_some_and(|one| !one.list_routes().upstreams.is_empty());
-            step.end_with(match has_visitors {
-                true => delay_connections(access, &caddy.container, load, context).await,
-                false => load.await,
-            })?;
+    }
+
+    /// Returns the configuration that all entrances share, with checked rules. It is `None` without a proxy or its settings.
+    async fn prepare_config(
+        &self,
+        entrances: &Entrances,
+        cancel: &CancellationToken,
+    ) -> Result<Option<Config>, ClusterError> {
+        let Some(first) = entrances.running.first() else { return Ok(None) };
+        let running = entrances.find_config();
+        if self.only_enables_checks {
+            return Ok(running.cloned().or_else(|| self.proxy.as_deref().map(Config::of_proxy)));
         }
-        if lacking.is_empty() {
-            return Ok(());
+        let services =
+            entrances.services.iter().filter(|one| !self.leaving.contains(&one.spec.name));
+        let services = Vec::from_iter(services.cloned());
+        let translations = running.map_or_else(Translations::new, Config::list_translations);
+        let trusted = self.proxy.as_ref().map_or(&[][..], |proxy| &proxy.trusted_proxies);
+        let trusted = entrances.exclude_bridges(trusted, cancel).await?;
+        let config = self.plan_config(running, &services, &trusted, &translations);
+        Ok(config)
+    }
+
+    /// Returns the CA that a configuration needs: the file's, or else the copy of an entrance.
+    async fn find_ca(
+        &self,
+        entrances: &Entrances,
+        config: &Config,
+        cancel: &CancellationToken,
+    ) -> Result<Option<NeededFile>, ClusterError> {
+        let Some(path) = config.locate_ca() else { return Ok(None) };
+        let of_file = self.proxy.as_ref().and_then(|proxy| proxy.acme.as_ref()?.ca.as_deref());
+        if let Some(pem) = of_file.filter(|pem| name_ca(pem) == path) {
+            return Ok(Some((path.into(), pem.into())));
         }
-        let node = &caddy.container.node.name;
-        if let Some(cluster) = &access.cluster {
-            let warnings = check_hosts(&Vec::from_iter(&lacking), node, cluster.record()).await;
-            warnings.into_iter().for_each(|text| context.events.warn("", text));
+        let holder = entrances.running.iter().find(|caddy| caddy.config.is_some());
+        match holder.filter(|_| entrances.list_all().len() > 1) {
+            Some(caddy) => Ok(Some((path.into(), caddy.container.read_file(path, cancel).await?))),
+            None => Ok(None),
         }
-        let step =
-            context.events.step(node, format!("ordering a certificate for {}", lacking.join(", ")));
-        step.end_with(
-            Box::pin(wait_for_certificates(access, &caddy, &config, &earlier, now, context)).await,
-        )
     }
 
     /// Returns `None` if neither a file nor the proxy has settings.
@@ -130,25 +127,17 @@ impl RouteUpdate {
         running: Option<&Config>,
         services: &[Service],
         trusted: &[IpNet],
+        translations: &Translations,
     ) -> Option<Config> {
-        if self.only_enables_checks {
-            let config = running.cloned().or_else(|| self.proxy.as_deref().map(Config::of_proxy));
-            return config.map(Config::with_check_server);
-        }
-        let services = services.iter().filter(|one| !self.leaving.contains(&one.spec.name));
-        let previous = running.filter(|_| self.keeps_previous);
-        let mut upstreams = previous.map(Config::list_routes).unwrap_or_default().upstreams;
-        upstreams.retain(|_, targets| {
-            targets.retain(|(name, _)| {
-                services.clone().any(|one| one.spec.name == *name && may_run_previous(one))
-            });
-            !targets.is_empty()
-        });
-        let mut routes = Vec::from_iter(services.filter_map(Route::of_service));
-        let mut table = RouteTable { upstreams, ..RouteTable::default() };
+        let mut routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
+        let mut table = RouteTable::default();
         table.add(&routes);
         table.add(&self.coming);
         if let Some(old) = running.map(Config::list_routes) {
+            table.keep_upstreams(&old, |name| {
+                self.keeps_previous
+                    && services.iter().any(|one| one.spec.name == name && may_run_previous(one))
+            });
             let names = old.list_names();
             table.upstreams.retain(|new, targets| {
                 let takes_requests = !new.path.is_empty()
@@ -158,16 +147,11 @@ impl RouteUpdate {
             });
         }
         let Some(proxy) = &self.proxy else {
-            return Some(running?.clone().with_routes(&table, &Translations::new()));
+            return Some(running?.clone().with_routes(&table, translations));
         };
         routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
-        Some(
-            Config::of_proxy(proxy)
-                .with_safeguards(proxy, running)
-                .keeping_certificates(running, &routes)
-                .trusting(trusted, proxy)
-                .with_routes(&table, &Translations::new()),
-        )
+        let settings = Config::plan_settings(proxy, trusted, running, &routes);
+        Some(settings.with_routes(&table, translations))
     }
 }
 
@@ -177,76 +161,30 @@ fn may_run_previous(service: &Service) -> bool {
     !matches!(state, Some(UpdateState::Completed | UpdateState::RollbackCompleted))
 }
 
-async fn wait_for_proxy(
+/// Returns the entrances, after those that are starting run. One that does not start only fails if no other runs.
+async fn await_entrances(
     access: &SwarmAccess,
-    service: &Service,
     context: Context<'_>,
-) -> Result<Caddy, ClusterError> {
-    let broken = access.services().converge_all(std::slice::from_ref(&service.id), context).await?;
-    if !broken.is_empty() {
-        return Err(ClusterError::SeveralNotConverged(broken));
+) -> Result<Entrances, ClusterError> {
+    let found = Entrances::find(access, context.cancel).await?;
+    let is_awaited = |one: &&AbsentEntrance| one.error.is_none() && !one.is_off();
+    let mut awaited = Vec::from_iter(found.absent.iter().filter(is_awaited));
+    if awaited.is_empty() && found.running.is_empty() {
+        awaited.extend(&found.absent);
     }
-    let stopped = || ClusterError::Proxy {
-        problem: "the proxy has no running task".into(),
-        reasons: Vec::new(),
-    };
-    Caddy::find(access, context.cancel).await?.ok_or_else(stopped)
-}
-
-/// Returns the names for which a certificate must be ordered.
-async fn list_lacking(
-    caddy: &Caddy,
-    config: &Config,
-    now: SystemTime,
-    context: Context<'_>,
-) -> Result<Vec<String>, ClusterError> {
-    let mut expiries = caddy.read_expiries(config, context.cancel).await?;
-    expiries
-        .retain(|host, until| *until < Some(now) && config.find_own_certificate(host).is_none());
-    Ok(expiries.into_keys().collect())
-}
-
-/// Waits until each name has a certificate, or an order that has failed since the `earlier` ones.
-async fn wait_for_certificates(
-    access: &SwarmAccess,
-    caddy: &Caddy,
-    config: &Config,
-    earlier: &BTreeMap<String, FailedOrder>,
-    now: SystemTime,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let polled = poll_for(
-        "the certificates of the proxy",
-        context.cancel,
-        POLL_INTERVAL,
-        context.deadline(),
-        async || {
-            let lacking = list_lacking(caddy, config, now, context).await?;
-            if lacking.is_empty() {
-                return Ok(ControlFlow::Break((lacking, Vec::new())));
-            }
-            let mut failures = list_failures(access, context.cancel).await?;
-            failures
-                .retain(|host, order| lacking.contains(host) && earlier.get(host) != Some(order));
-            let reasons = Vec::from_iter(failures.into_values().map(|order| order.reason));
-            let have_failed = reasons.len() == lacking.len();
-            Ok::<_, ClusterError>(if have_failed {
-                ControlFlow::Break((lacking, reasons))
-            } else {
-                ControlFlow::Continue((lacking, reasons))
-            })
-        },
-    );
-    match polled.await? {
-        Polled::Met((lacking, _)) if lacking.is_empty() => Ok(()),
-        Polled::Met((lacking, reasons)) | Polled::Late((lacking, reasons)) => {
-            let problem = format!(
-                "the proxy has no certificate for {}, and keeps trying",
-                lacking.join(", ")
-            );
-            Err(ClusterError::Proxy { problem, reasons })
-        }
-        Polled::Cancelled(_) => Err(ClusterError::Cancelled),
+    if awaited.is_empty() {
+        return Ok(found);
+    }
+    let ids = Vec::from_iter(awaited.iter().map(|one| one.service.id.clone()));
+    let broken = access.services().converge_all(&ids, context).await?;
+    let found = Entrances::find(access, context.cancel).await?;
+    match found.running[..] {
+        [] if broken.is_empty() => Err(ClusterError::Proxy {
+            problem: "the proxy has no running task".into(),
+            reasons: Vec::new(),
+        }),
+        [] => Err(ClusterError::SeveralNotConverged(broken)),
+        _ => Ok(found),
     }
 }
 
@@ -265,11 +203,16 @@ mod tests {
     #[test]
     fn a_failed_deployment_keeps_another_port_only_while_tasks_may_need_it() {
         let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
-        let running = first.plan_config(None, &[create_service("81", "completed")], &[]);
+        let running = first.plan_config(
+            None,
+            &[create_service("81", "completed")],
+            &[],
+            &Translations::new(),
+        );
         let list_ports = |services: &[Service]| {
             let failed = RouteUpdate { keeps_previous: true, ..RouteUpdate::default() };
             let upstreams = failed
-                .plan_config(running.as_ref(), services, &[])
+                .plan_config(running.as_ref(), services, &[], &Translations::new())
                 .unwrap()
                 .list_routes()
                 .upstreams;
@@ -283,9 +226,7 @@ mod tests {
     #[test]
     fn the_proxy_of_an_earlier_release_gets_the_check_server_and_no_route() {
         let earlier = Config::of_proxy(&Proxy::default());
-        let update = RouteUpdate { only_enables_checks: true, ..RouteUpdate::default() };
-        let config =
-            update.plan_config(Some(&earlier), &[create_service("80", "updating")], &[]).unwrap();
+        let config = earlier.clone().with_check_server();
         assert!(config.can_check() && !earlier.can_check());
         assert_eq!(config.list_routes(), earlier.list_routes());
     }
@@ -295,11 +236,12 @@ mod tests {
         let mut services = [create_service("80", "completed"), create_service("81", "updating")];
         services[1].spec.labels.insert("skep.https.path".into(), "/api".into());
         let first = RouteUpdate { proxy: Some(Arc::default()), ..RouteUpdate::default() };
-        let running = first.plan_config(None, &services[..1], &[]);
+        let running = first.plan_config(None, &services[..1], &[], &Translations::new());
         for (failed, is_withheld) in [("web", true), ("worker", false)] {
             let update = RouteUpdate { failed: [failed.into()].into(), ..RouteUpdate::default() };
             assert_eq!(
-                update.plan_config(running.as_ref(), &services, &[]) == running,
+                update.plan_config(running.as_ref(), &services, &[], &Translations::new())
+                    == running,
                 is_withheld
             );
         }

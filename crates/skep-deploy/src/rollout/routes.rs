@@ -17,18 +17,26 @@ use crate::{
 };
 
 impl Rollout {
-    /// Returns the update that must precede [`apply`](Self::apply) if a host name gets another service or port: the proxy
-    /// then tries both.
+    /// Returns the update that must precede [`apply`](Self::apply) if a host name gets another service or port, or new rules.
+    /// The proxy then tries both destinations, and has checked and applied the rules before any task changes.
     pub fn plan_routes_before(&self) -> Option<RouteUpdate> {
         let present = self.needs.routes.as_ref()?;
-        let mut coming = list_routes(&self.deployment.project);
+        let has_new_rules = |new: &Route| {
+            let is_same =
+                |old: &Route| old.rules == new.rules && old.find_shared_host(new).is_some();
+            !new.rules.is_empty() && !present.iter().any(is_same)
+        };
+        let routes = list_routes(&self.deployment.project);
         // A new path must not take requests from the rest of its host name before its service runs.
-        coming.retain(|new| {
-            let mut others =
-                present.iter().filter(|old| (&old.service, old.port) != (&new.service, new.port));
-            others.any(|old| old.find_shared_host(new).is_some())
+        let (coming, mut announced): (Vec<_>, Vec<_>) = routes.into_iter().partition(|new| {
+            let mut replaced = present.iter().filter(|old| old.find_shared_host(new).is_some());
+            replaced.any(|old| {
+                (&old.service, old.port) != (&new.service, new.port) || has_new_rules(new)
+            })
         });
-        (!coming.is_empty()).then(|| RouteUpdate::before_change(coming))
+        announced.retain(has_new_rules);
+        (!coming.is_empty() || !announced.is_empty())
+            .then(|| RouteUpdate { announced, ..RouteUpdate::before_change(coming) })
     }
 
     /// Returns whether a host name of this stack belongs to the stack of `other` in the new version.

@@ -1,4 +1,4 @@
-//! The node at which clients arrive.
+//! The addresses and ports at which clients arrive.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +13,7 @@ use skep_guest::Command;
 use skep_model::natural;
 use skep_service::{
     api::Service,
-    routes::{PROXY_PORTS, Route, is_local},
+    routes::{PROXY_PORTS, Route, is_entrance, is_local},
 };
 use tokio::{net::TcpStream, time::timeout};
 use tokio_util::sync::CancellationToken;
@@ -75,19 +75,25 @@ impl Proxy {
     }
 }
 
-/// Returns a warning for each name that does not lead to `entrance`. It is not an error: a load balancer or a floating
-/// address may be in front of the node.
+/// Returns a warning for each name that leads to none of the `entrances`. It is not an error: a load balancer or a floating
+/// address may be in front of them.
 pub(super) async fn check_hosts(
     hosts: &[&String],
-    entrance: &str,
+    entrances: &[String],
     record: &ClusterRecord,
 ) -> Vec<String> {
-    let own = record.machine(entrance).and_then(|one| one.ssh_address().or(record.address(one)));
-    let own = own.map_or_else(String::new, |address| format!(" ({address})"));
+    let describe = |name: &String| {
+        let address =
+            record.machine(name).and_then(|one| one.ssh_address().or(record.address(one)));
+        address.map_or_else(|| name.clone(), |address| format!("{name} ({address})"))
+    };
+    let own = Vec::from_iter(entrances.iter().map(describe)).join(", ");
     let found = join_all(Vec::from_iter(hosts.iter().map(|host| find_machine(host, record)))).await;
     let warnings = hosts.iter().zip(found).filter_map(|(host, found)| {
         let actual = match found {
-            (Some(machine), addresses) if machine.name.as_str() == entrance => {
+            (Some(machine), addresses)
+                if entrances.iter().any(|one| one == machine.name.as_str()) =>
+            {
                 return check_ipv6(host, &addresses);
             }
             (Some(machine), _) => format!("leads to {}", machine.name),
@@ -97,7 +103,7 @@ pub(super) async fn check_hosts(
                 Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(", ")
             ),
         };
-        Some(format!("{host} {actual}, but the proxy is on {entrance}{own}"))
+        Some(format!("{host} {actual}, but the proxy is on {own}"))
     });
     warnings.collect()
 }
@@ -126,14 +132,14 @@ pub(super) async fn probe_ports(machine: &MachineRecord) -> Vec<String> {
     join_all(each).await.into_iter().flatten().collect()
 }
 
-/// Refuses a new proxy on `node` if a service or a program has one of its ports.
+/// Refuses a new entrance on `node` if a service or a program has one of its ports.
 pub(crate) async fn check_free_ports(
     access: &SwarmAccess,
     services: &[Service],
     node: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    for service in services {
+    for service in services.iter().filter(|one| !is_entrance(&one.spec.name)) {
         check_ports(
             &service.spec.name,
             &service.ports(),
