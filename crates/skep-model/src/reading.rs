@@ -59,6 +59,8 @@ pub enum ReadingKind {
     InactiveNode,
     /// A volume whose label no node has.
     LostPin,
+    /// One of several entrances of the proxy: 1 if it is absent, or differs from the others.
+    HttpsEntrance,
 }
 
 impl ReadingKind {
@@ -88,6 +90,7 @@ impl ReadingKind {
             Self::Unanswered => "unanswered",
             Self::HttpsCertificate => "https-certificate",
             Self::HttpsRoutes => "https-routes",
+            Self::HttpsEntrance => "https-entrance",
             Self::Firewall => "firewall",
             Self::Encryption => "encryption",
             Self::OffSiteBackup => "off-site-backup",

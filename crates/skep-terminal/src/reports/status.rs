@@ -376,6 +376,9 @@ fn describe_fix(
         ReadingKind::HttpsCertificate => {
             format!("check its DNS name or its file; `skep up{option}` orders a missing one again")
         }
+        ReadingKind::HttpsEntrance => {
+            format!("start {machine} if it is off; otherwise run `skep up{option}`")
+        }
         ReadingKind::HttpsRoutes => format!(
             "after a server error, read `skep service logs{option} SERVICE`; otherwise check that the service listens on \
              0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"

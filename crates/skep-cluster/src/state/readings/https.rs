@@ -4,7 +4,8 @@ use std::time::SystemTime;
 
 use skep_access::connect::nodes::SwarmAccess;
 use skep_deploy::proxy::{
-    HostCertificate, RouteAnswer, list_certificates, request_health, request_routes,
+    EntranceState, HostCertificate, RouteAnswer, inspect_entrances, list_certificates,
+    request_health, request_routes,
 };
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::{api::Service, routes::MONITORED_LABEL};
@@ -15,7 +16,8 @@ use super::{DAY, judge_certificate};
 /// Caddy renews a certificate when a third of its time is left.
 const MARGIN: i64 = 7 * DAY;
 
-/// Returns a reading for each certificate, and one for all routes; `None` if the proxy does not answer.
+/// Returns a reading for each of several entrances and for each certificate, and one for all routes. Returns `None` if the
+/// proxy does not answer.
 pub(super) async fn read_proxy(
     access: &SwarmAccess,
     services: &[Service],
@@ -23,19 +25,27 @@ pub(super) async fn read_proxy(
     cancel: &CancellationToken,
 ) -> Option<Vec<Reading>> {
     // The caller reports the proxy as unanswered.
-    let (certificates, answers) = tokio::try_join!(
+    let (entrances, certificates, answers) = tokio::try_join!(
+        Box::pin(inspect_entrances(access, cancel)),
         Box::pin(list_certificates(access, cancel)),
         Box::pin(request_routes(access, services, cancel))
     )
     .ok()?;
     let health = Box::pin(request_health(access, services, &answers, cancel)).await.ok()?;
     Some(
-        certificates
-            .iter()
-            .map(|one| judge_host(one, now))
+        entrances
+            .into_iter()
+            .map(judge_entrance)
+            .chain(certificates.iter().map(|one| judge_host(one, now)))
             .chain([judge_routes(&answers, &health, services)])
             .collect(),
     )
+}
+
+fn judge_entrance(EntranceState { node, problem, .. }: EntranceState) -> Reading {
+    let is_problem = problem.is_some();
+    let text = problem.unwrap_or_else(|| "it has the current routes".into());
+    Reading::new(Kind::HttpsEntrance, &node, Some(is_problem.into()), text, is_problem)
 }
 
 /// Names the routes that fail, or else all. A server error among the `health` answers only fails for a monitored service.
