@@ -21,6 +21,7 @@ mod image;
 mod loader;
 mod orders;
 mod preview;
+pub(crate) mod release;
 pub(crate) mod requests;
 pub(crate) mod services;
 mod table;

@@ -16,7 +16,7 @@ use crate::proxy::{
     Proxy, VOLUME,
     addresses::check_free_ports,
     assignment::{Assignment, assign_entrances},
-    catch_up, services,
+    catch_up, release, services,
 };
 
 /// Each request has a connection of its own, whose port could otherwise stay in use for a minute.
@@ -38,6 +38,9 @@ impl Proxy {
         self.routes =
             deployments.iter().flat_map(|one| services::list_routes(&one.project)).collect();
         services::check_unique(&self.routes, &[])?;
+        if let Some(key) = release::find_demanding_key(Some(&self), &self.routes) {
+            release::check_tag(&self.image, key)?;
+        }
         let project = self.to_project(&assign_entrances(&self.nodes, &[], None))?;
         let mut own = Deployment::new(project, Workflow::default());
         own.pins_volumes = true;

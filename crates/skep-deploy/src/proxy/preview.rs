@@ -14,6 +14,7 @@ use super::{
     caddy::Caddy,
     config::{Config, Role},
     entrances::Entrances,
+    release::find_demanding_key,
     services::{check_rules, list_other_routes},
     table::{RouteTable, Translations},
 };
@@ -139,6 +140,12 @@ impl Proxy {
         };
         let own = choose(first.entrance);
         let mut changes = list_changes(first.config.as_ref(), &own);
+        if let Some(key) = find_demanding_key(Some(self), &[])
+            && !changes.is_empty()
+            && first.has_image(&self.image)
+        {
+            first.check_release(key, cancel).await?;
+        }
         let is_upkeep = changes.len() == 1
             && first.config.as_ref().is_some_and(|running| is_of_other_release(running, &own));
         if changes.is_empty() {

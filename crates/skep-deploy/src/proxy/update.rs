@@ -17,6 +17,7 @@ use super::{
     config::{Config, Role, name_ca},
     entrances::{AbsentEntrance, Entrances},
     loader::Loader,
+    release::find_demanding_key,
     table::{RouteTable, Translations},
 };
 
@@ -99,6 +100,15 @@ impl RouteUpdate {
         let trusted = self.proxy.as_ref().map_or(&[][..], |proxy| &proxy.trusted_proxies);
         let trusted = entrances.exclude_bridges(trusted, cancel).await?;
         let config = self.plan_config(running, &services, &trusted, &translations);
+        if let Some(key) = find_demanding_key(self.proxy.as_deref(), &[])
+            && config.as_ref().zip(running).is_none_or(|(new, old)| {
+                !new.clone()
+                    .with_role(&Role::among(first.entrance, &entrances.list_all()))
+                    .has_settings_of(old)
+            })
+        {
+            first.check_release(key, cancel).await?;
+        }
         Ok(config)
     }
 
