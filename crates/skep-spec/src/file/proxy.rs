@@ -28,6 +28,12 @@ pub(crate) struct WrittenProxy {
     /// The addresses or networks of load balancers, whose `X-Forwarded-*` headers are passed on: "10.1.0.0/16".
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) trusted_proxies: Vec<String>,
+    /// Whether the `trusted-proxies` may send the client's address with the PROXY protocol. Default: false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) proxy_protocol: Option<bool>,
+    /// The nodes at which clients arrive. Default: one node, which skep chooses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) nodes: Option<Vec<String>>,
 }
 
 /// The PEM files of a certificate with its chain, and of its key.

@@ -42,6 +42,7 @@ pub(super) fn add_proxy(
 ) -> Result<(), ClusterError> {
     let mut proxy = read_proxy(&keys.proxy.clone().unwrap_or_default(), locate, local.is_some())?;
     proxy.has_safeguards = keys.safe_deploy == Some(true);
+    proxy.limits_retransmissions = keys.has_edition();
     if let Some(mut local) = local {
         let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));
         proxy.https_port = https_port;
@@ -111,7 +112,20 @@ fn read_proxy(
         };
         proxy.trusted_proxies.push(network.map_err(invalid)?.trunc());
     }
+    proxy.accepts_proxy_protocol = written.proxy_protocol == Some(true);
+    if proxy.accepts_proxy_protocol && proxy.trusted_proxies.is_empty() {
+        return Err(refuse(
+            "`proxy-protocol` needs the addresses of your load balancers in `trusted-proxies`"
+                .into(),
+        ));
+    }
+    proxy.nodes = read_nodes(written)?;
     if is_local && written.acme_server.is_none() {
+        if proxy.nodes.len() > 1 && proxy.certificates.is_empty() {
+            return Err(refuse(
+                "several `nodes` on a local cluster need `acme-server` or `certificates`, because each would have its own CA".into(),
+            ));
+        }
         return Ok(proxy);
     }
     let mut acme = Acme::default();
@@ -131,6 +145,21 @@ fn read_proxy(
     }
     proxy.acme = Some(acme);
     Ok(proxy)
+}
+
+fn read_nodes(written: &WrittenProxy) -> Result<Vec<String>, ClusterError> {
+    let Some(nodes) = &written.nodes else { return Ok(Vec::new()) };
+    if nodes.is_empty() {
+        return Err(refuse(
+            "`nodes` of [proxy] is empty: list the entrances, or remove the key".into(),
+        ));
+    }
+    match nodes.iter().enumerate().find(|(index, name)| nodes[..*index].contains(name)) {
+        Some((_, name)) => {
+            Err(refuse(format!("`nodes` of [proxy] has `{}` twice", name.escape_debug())))
+        }
+        None => Ok(nodes.clone()),
+    }
 }
 
 impl LocalPorts<'_> {

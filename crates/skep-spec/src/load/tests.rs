@@ -108,6 +108,14 @@ async fn host_names_add_a_proxy_and_are_local_in_a_local_cluster() {
         ("", "proxy.acme-server = 'https://{env.HOME}'", "not an https URL"),
         ("", "proxy.certificates = [{certificate = 'a.yaml', key = 'a.yaml'}]", "PEM"),
         ("", "proxy.trusted-proxies = ['::1', '10.0.0.0/8', '{env.A}']", "not `{env.A}`"),
+        ("", "proxy.proxy-protocol = true", "needs the addresses of your load balancers"),
+        ("", "proxy.nodes = []", "is empty"),
+        ("", "proxy.nodes = ['a', 'b', 'a']", "`a` twice"),
+        (
+            "",
+            "proxy = {nodes = ['a', 'b'], acme-server = 'https://a', image = 'caddy:2.7'}",
+            "needs Caddy 2.8",
+        ),
         ("", "proxy.imgae = 'a'", "did you mean `image`?"),
     ] {
         let error = load(&format!("{web}, {other}"), keys).await.unwrap_err().to_string();
