@@ -23,6 +23,7 @@ mod orders;
 mod preview;
 pub(crate) mod release;
 pub(crate) mod requests;
+mod rules;
 pub(crate) mod services;
 mod table;
 mod trusted;

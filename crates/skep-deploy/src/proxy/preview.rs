@@ -117,7 +117,12 @@ impl Proxy {
         let mut table = RouteTable::default();
         table.add(&routes);
         let running = entrances.find_config();
-        let translations = running.map_or_else(Translations::new, Config::list_translations);
+        // A Caddy that is about to be replaced must not judge the rules. The deployment asks its successor.
+        let translations =
+            match entrances.running.first().filter(|caddy| caddy.has_image(&self.image)) {
+                Some(caddy) => caddy.translate_rules(&routes, cancel).await?,
+                None => running.map_or_else(Translations::new, Config::list_translations),
+            };
         let trusted = entrances.exclude_bridges(&self.trusted_proxies, cancel).await?;
         let settings = Config::plan_settings(self, &trusted, running, others);
         Ok(settings.with_routes(&table, &translations))

@@ -96,7 +96,9 @@ impl RouteUpdate {
         let services =
             entrances.services.iter().filter(|one| !self.leaving.contains(&one.spec.name));
         let services = Vec::from_iter(services.cloned());
-        let translations = running.map_or_else(Translations::new, Config::list_translations);
+        let mut routes = Vec::from_iter(services.iter().filter_map(Route::of_service));
+        routes.extend(self.coming.iter().chain(&self.announced).cloned());
+        let translations = first.translate_rules(&routes, cancel).await?;
         let trusted = self.proxy.as_ref().map_or(&[][..], |proxy| &proxy.trusted_proxies);
         let trusted = entrances.exclude_bridges(trusted, cancel).await?;
         let config = self.plan_config(running, &services, &trusted, &translations);

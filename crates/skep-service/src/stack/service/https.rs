@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
-    routes::{HEALTH_PATH_LABEL, Route, is_host_name, parse_prefix},
+    routes::{HEALTH_PATH_LABEL, Route, is_host_name, parse_prefix, rules},
     stack::{
         overlap::can_overlap,
         reader::{Cursor, Fields, no_explanation},
@@ -37,6 +37,8 @@ fn parse_route(service: &str, cursor: &Cursor<'_>, mut fields: Fields<'_>) -> Op
     let port = fields.take("port");
     let path = fields.take("path").as_ref().map_or(Some(String::new()), parse_path);
     let redirects = fields.take("redirect-from");
+    let rules = fields.take("rules").as_ref().map_or(Some(String::new()), parse_rules);
+    let reuses_connections = fields.take("reuse-connections").and_then(|value| value.boolean());
     fields.end(no_explanation);
     let example = "example: `x-skep-https: {host: shop.example, port: 80}`";
     let hosts = list_items(hosts)?;
@@ -67,9 +69,22 @@ fn parse_route(service: &str, cursor: &Cursor<'_>, mut fields: Fields<'_>) -> Op
         port,
         path: path?,
         redirects: redirects.into_iter().collect::<Option<_>>()?,
-        rules: String::new(),
-        reuses_connections: None,
+        rules: rules?,
+        reuses_connections,
     })
+}
+
+fn parse_rules(cursor: &Cursor<'_>) -> Option<String> {
+    let text = cursor.text()?;
+    if text.len() > rules::MAX_LENGTH {
+        let problem = format!("the rules are longer than {} KiB", rules::MAX_LENGTH >> 10);
+        return cursor.report(problem, "let a service deliver large pages");
+    }
+    if let Some((index, problem)) = rules::find_forbidden(&text) {
+        return cursor
+            .report(format!("line {} of the rules: {problem}", index + 1), rules::ALLOWED);
+    }
+    Some(text.trim_end().into())
 }
 
 /// Returns the items of a key that takes one value or a list.
@@ -172,6 +187,10 @@ mod tests {
             "redirect-from: A",
             "redirect-from: [b, '*.a']",
             "health-path: up",
+            "rules: file_server",
+            "rules: [encode]",
+            "rules: 'respond {$$HOME}'",
+            "reuse-connections: often",
         ];
         let keys = keys.map(|key| format!("{{host: a, port: 80, {key}}}"));
         for value in values.iter().chain(&keys).map(String::as_str).chain(others) {
