@@ -21,6 +21,7 @@ mod image;
 mod loader;
 mod orders;
 mod preview;
+mod rate_limit;
 pub(crate) mod release;
 pub(crate) mod requests;
 mod rules;

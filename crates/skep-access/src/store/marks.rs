@@ -4,6 +4,7 @@
 //! | mark | meaning | used by |
 //! |---|---|---|
 //! | [`addresses`] | the addresses of a node that leaves to join again | `recovery::addresses` |
+//! | `certificate_orders` | the certificates that this store has had Let's Encrypt issue; it stays | `proxy::rate_limit` |
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
 //! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::previous_versions` |
@@ -114,6 +115,20 @@ impl<T: Serialize + DeserializeOwned> Mark<T> {
 /// The value of a mark without one.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Nothing {}
+
+/// The certificates of the last week.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct CertificateOrders {
+    /// The times of the orders for each host name, in seconds since 1970.
+    pub times: BTreeMap<String, Vec<u64>>,
+}
+
+/// Returns the mark with the orders of all clusters of a store.
+#[doc(hidden)]
+pub fn certificate_orders(home: &Home) -> Mark<CertificateOrders> {
+    Mark::at(home.layout().root().join("certificate-orders.json"))
+}
 
 /// The kind of a command for a whole cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -369,7 +369,8 @@ async fn preview_proxy(
     let mut record = observed.target.clone();
     let kept = observed.ownership.list_kept_stacks();
     record.stacks.retain(|stack| !kept.contains(stack));
-    proxy.preview(&record, &stacks, access.as_ref(), home.now(), cancel).await
+    let preview = proxy.preview(&record, &stacks, access.as_ref(), home.now(), cancel).await?;
+    Ok(preview.with_rate_limit(home))
 }
 
 /// Returns a step for each stack whose nodes cannot pull an image, perhaps because their credentials have expired. Other

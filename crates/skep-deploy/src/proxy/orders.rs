@@ -8,10 +8,12 @@ use skep_context::{Context, Polled, poll_for};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    LETS_ENCRYPT,
     addresses::check_hosts,
     caddy::{Caddy, POLL_INTERVAL},
     certificates::{FailedOrder, list_failures},
     config::Config,
+    rate_limit::count_orders,
 };
 
 /// The certificates that one entrance must order.
@@ -85,6 +87,15 @@ impl<'c> Orders<'c> {
         else {
             return Err(ClusterError::Cancelled);
         };
+        if let Some(cluster) =
+            access.cluster.as_ref().filter(|_| config.acme_server() == Some(LETS_ENCRYPT))
+        {
+            count_orders(
+                cluster.home(),
+                self.lacking.iter().filter(|name| !lacking.contains(name)),
+                now,
+            );
+        }
         self.lacking = lacking;
         if self.lacking.is_empty() {
             return Ok(());

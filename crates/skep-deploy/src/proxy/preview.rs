@@ -3,17 +3,18 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use futures_util::future::{join_all, try_join_all};
-use skep_access::{ClusterError, ClusterRecord, connect::nodes::SwarmAccess};
+use skep_access::{ClusterError, ClusterRecord, Home, connect::nodes::SwarmAccess};
 use skep_service::routes::{Entrance, Route};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Proxy,
+    LETS_ENCRYPT, Proxy,
     addresses::{check_hosts, probe_ports},
     assignment::assign_entrances,
     caddy::Caddy,
     config::{Config, Role},
     entrances::Entrances,
+    rate_limit::check_orders,
     release::find_demanding_key,
     services::{check_rules, list_other_routes},
     table::{RouteTable, Translations},
@@ -30,6 +31,18 @@ pub struct ProxyPreview {
     /// Whether the only change is that another release of skep has written the configuration.
     #[doc(hidden)]
     pub is_upkeep: bool,
+    /// The number of certificates that Let's Encrypt must issue for each name.
+    limited_orders: BTreeMap<String, usize>,
+}
+
+impl ProxyPreview {
+    /// Adds a warning for each name that needs more certificates than Let's Encrypt still issues this week.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_rate_limit(mut self, home: &Home) -> Self {
+        self.warnings.extend(check_orders(home, &self.limited_orders, home.now()));
+        self
+    }
 }
 
 impl Proxy {
@@ -91,6 +104,7 @@ impl Proxy {
             _ => format!("order {count} certificates for {host} from {issuer}"),
         }));
         preview.is_upkeep &= orders.is_empty();
+        preview.limited_orders = orders.into_iter().filter(|_| issuer == LETS_ENCRYPT).collect();
         preview.warnings.extend(check_hosts(&self.list_hosts(), &nodes, record).await);
         preview.warnings.extend(check_rules(&self.routes, &others));
         Ok(preview)
