@@ -38,6 +38,8 @@ pub mod backups;
 mod compat;
 pub mod deployment;
 mod digests;
+#[doc(hidden)]
+pub mod earlier_releases;
 mod gzip;
 pub mod images;
 #[doc(hidden)]

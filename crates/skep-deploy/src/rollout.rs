@@ -44,9 +44,9 @@ use crate::{
         Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
         remove_expired_images, warn_of_new_anonymous_volumes,
     },
+    earlier_releases::exclude_earlier_releases,
     images::{ImageSource, ImageTransfer},
     ownership::{record_rollback, record_services, record_stack},
-    scheduler::exclude_earlier_releases,
 };
 
 /// One phase of a deployment. Each skips what is so already.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use skep_access::{Cluster, ClusterError, store::network::NetworkSettings};
+use skep_access::ClusterError;
 use skep_node::EMPTY_IMAGE;
 use skep_service::{
     api::Service,
@@ -21,21 +21,6 @@ pub const IMAGE: &str = "docker:cli";
 /// Returns whether a stack needs the scheduler.
 pub fn has_jobs(project: &Project) -> bool {
     project.services.iter().any(|service| has_schedule(&service.spec))
-}
-
-/// Keeps the releases that know no schedules away from a shared cluster with a stack that has some. They would run each
-/// job at once, as a service.
-///
-/// # Errors
-/// [`ClusterError::Store`].
-pub fn exclude_earlier_releases(cluster: &Cluster, project: &Project) -> Result<(), ClusterError> {
-    let record = cluster.record();
-    if record.driver.is_shared() && has_jobs(project) {
-        // A release refuses a cluster with a mark that it does not know. This mark came together with schedules, so a
-        // mark of their own would also lock out the first release that has them.
-        NetworkSettings::create_mark(cluster.home(), &record.name)?;
-    }
-    Ok(())
 }
 
 /// Returns the scheduler's stack. It is the same for all jobs, which it finds by their labels.

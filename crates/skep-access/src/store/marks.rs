@@ -17,6 +17,7 @@
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
 //! | `pending_dumps` | a restoration has emptied volumes, and has not loaded all dumps | `backup::dumps` |
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
+//! | `proxy` | the proxy has had rules or several entrances, so earlier releases refuse the cluster; it stays | `earlier_releases` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | `replacement` | machines are being replaced, with the place and the source of each volume | `recovery::replacement` |
@@ -128,6 +129,12 @@ pub struct CertificateOrders {
 #[doc(hidden)]
 pub fn certificate_orders(home: &Home) -> Mark<CertificateOrders> {
     Mark::at(home.layout().root().join("certificate-orders.json"))
+}
+
+/// Returns the mark of a proxy that an earlier release would rob of its rules or entrances.
+#[doc(hidden)]
+pub fn proxy(home: &Home, cluster: &ClusterName) -> Mark {
+    Mark::at(home.layout().cluster(cluster).directory().join("proxy.json"))
 }
 
 /// The kind of a command for a whole cluster.

@@ -25,8 +25,14 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 5] =
-    ["last-backup.json", "network.json", "protected.json", "recovery.json", "replacement.json"];
+const CLUSTER_FILES: [&str; 6] = [
+    "last-backup.json",
+    "network.json",
+    "protected.json",
+    "proxy.json",
+    "recovery.json",
+    "replacement.json",
+];
 
 /// The same for each machine.
 const MACHINE_FILES: [&str; 8] = [

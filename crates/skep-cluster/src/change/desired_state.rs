@@ -5,9 +5,9 @@ use std::fmt;
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, rebuild::rebuild, team};
 use skep_context::Context;
 use skep_deploy::{
+    earlier_releases::exclude_earlier_releases,
     ownership::{record_services, record_unchanged_stacks},
     rollout::RolloutObserver,
-    scheduler::exclude_earlier_releases,
 };
 use skep_machine::DriverKind;
 use skep_model::{ClusterName, Events};
