@@ -1,14 +1,18 @@
-//! Runs a command beside three Debian hosts, for `cargo xtask bench`. `HOSTS` has their addresses, and `HOST_KEY` the key of
-//! their user.
+//! Runs a command beside three Debian hosts, for `cargo xtask bench`. `HOSTS` has their addresses, `HOST_KEY` the key of
+//! their user, and `NETWORK` their network. `BALANCER` is an image with HAProxy.
 
 use std::{io::Write as _, time::Duration};
 
-use skep_tests::{Lab, Run, hosts::Host};
+use skep_tests::{
+    Lab, Run,
+    hosts::{BALANCER, Host},
+};
 
 fn main() -> std::io::Result<()> {
     let lab = Lab::with_machines("bench");
     // The hosts get the label of a store, which any command creates.
     lab.skep("ls").succeeds();
+    BALANCER.import();
     let first = Host::start(&lab);
     let second = first.beside(&lab);
     let third = second.beside(&lab);
@@ -19,6 +23,8 @@ fn main() -> std::io::Result<()> {
     let ran = command
         .env("HOSTS", hosts)
         .env("HOST_KEY", &first.key)
+        .env("NETWORK", &first.network)
+        .env("BALANCER", BALANCER.name)
         .within(Duration::from_secs(20 * 60))
         .succeeds();
     std::io::stdout().write_all(ran.stdout.as_bytes())

@@ -25,6 +25,15 @@ pub const DEBIAN_12: Image = Image {
     ..IMAGE
 };
 
+/// A load balancer for the hosts, with clients that send it requests.
+pub const BALANCER: Image = Image {
+    name: "skep-test-balancer:1",
+    suite: "trixie",
+    packages: "haproxy,curl,wrk",
+    offered: "",
+    customize: "",
+};
+
 /// The user for SSH.
 pub const USER: &str = "ann";
 

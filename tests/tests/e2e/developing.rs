@@ -13,6 +13,7 @@ const DAILY: &str = include_str!("../../fixtures/sessions/daily-work.md");
 const DATA: &str = include_str!("../../fixtures/sessions/data.md");
 const STORES: &str = include_str!("../../fixtures/sessions/image-stores.md");
 const COMPOSE: &str = include_str!("../../fixtures/sessions/compose.md");
+const RULES_PAGE: &str = include_str!("../../../docs/proxy-rules.md");
 const HTTPS: &str = include_str!("../../fixtures/sessions/local-https.md");
 const JOBS: &str = include_str!("../../fixtures/sessions/jobs.md");
 const JOB_FAULTS: &str = include_str!("../../fixtures/sessions/job-faults.md");
@@ -45,7 +46,7 @@ pub(crate) fn the_example_runs_with_compose() {
 }
 
 pub(crate) fn daily_work_is_done_on_containers() {
-    follow_with_small_app("container", &[DAILY, DATA, STORES, COMPOSE, HTTPS, JOBS]);
+    follow_with_small_app("container", &[DAILY, DATA, STORES, COMPOSE, RULES_PAGE, HTTPS, JOBS]);
 }
 
 pub(crate) fn directories_are_mounted_on_qemu() {

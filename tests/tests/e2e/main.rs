@@ -176,6 +176,8 @@ fn main() -> ExitCode {
         edits_cost_no_data,
         debian_12_gets_its_engine,
         distant_hosts_get_each_layer_once,
+        the_site_outlasts_each_of_three_entrances,
+        entrances_are_upgraded_and_restored,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

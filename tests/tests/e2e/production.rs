@@ -51,6 +51,11 @@ const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
 const CHANGEOVER: &str = include_str!("../../fixtures/sessions/changeover.md");
 const NODE_PROGRAM: &str = include_str!("../../fixtures/sessions/node-program.md");
 const DISTANCE: &str = include_str!("../../fixtures/sessions/distance.md");
+const ENTRANCES: &str = include_str!("../../fixtures/sessions/entrances.md");
+const ENTRANCES_UPKEEP: &str = include_str!("../../fixtures/sessions/entrances-upkeep.md");
+const VISITORS: &str = include_str!("../../fixtures/sessions/entrances.sh");
+const ENTRANCES_PAGE: &str = include_str!("../../../docs/entrances.md");
+const RULES_PAGE: &str = include_str!("../../../docs/proxy-rules.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 /// The page has a table for S3, which no test can reach.
@@ -221,6 +226,21 @@ pub(crate) fn distant_hosts_get_each_layer_once() {
     });
 }
 
+pub(crate) fn the_site_outlasts_each_of_three_entrances() {
+    hosts::BALANCER.import();
+    on_three_hosts(|_, _, as_ann, _| {
+        [ENTRANCES_PAGE, RULES_PAGE, ENTRANCES].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
+pub(crate) fn entrances_are_upgraded_and_restored() {
+    hosts::BALANCER.import();
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        [ENTRANCES_PAGE, PACKAGE, ENTRANCES_UPKEEP].iter().for_each(|text| as_ann.follow(text));
+    });
+}
+
 pub(crate) fn strangers_reach_only_public_ports() {
     on_three_hosts(|_, _, as_ann, _| as_ann.follow(FIREWALL));
 }
@@ -267,11 +287,12 @@ fn on_three_hosts_of(
     ann.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
     ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
-        "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}",
+        "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} BALANCER={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}{VISITORS}",
         locate_earlier_release().display(),
         locate_arm_rust().display(),
         hosts::DEBIAN_12.name,
         REGISTRY.name,
+        hosts::BALANCER.name,
         locate_seaweedfs().display(),
         hosts[0].network,
         ann.label().unwrap(),
