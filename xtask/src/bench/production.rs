@@ -1,5 +1,5 @@
-//! A second store, and changes behind the proxy, on three existing hosts: the steps of `production.sh` and
-//! `releases.sh`.
+//! A second store, and changes behind the proxy, on three existing hosts: the steps of `production.sh`,
+//! `releases.sh` and `entrances.sh`.
 
 use std::time::Duration;
 
@@ -93,18 +93,42 @@ impl Bench<'_> {
             Figure::new("a rollback: images sent".into(), Unit::Count, loads, 0.0),
         ]);
         for (name, change) in PROBED {
-            let probe: Value =
-                serde_json::from_str(values(name).next().context("the probe has no result")?)?;
-            let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));
-            println!("{change}: {lost} of {sent} requests lost");
-            ensure!(sent > 0.0, "the probe has sent nothing");
-            figures.push(Figure::new(
-                format!("{change} through the proxy: requests lost"),
-                Unit::Count,
-                lost,
-                0.0,
-            ));
+            figures.push(count_losses(&output, name, change, 0.0)?);
         }
+        figures.extend(self.measure_entrances(runs).await?);
         Ok(figures)
     }
+
+    async fn measure_entrances(&self, runs: usize) -> Result<[Figure; 3]> {
+        let output = self.run_beside_hosts("entrances.sh", runs).await?;
+        let [single, reused, plain] = ["single ", "reused ", "plain "].map(|name| {
+            median(&Vec::from_iter(
+                output.lines().filter_map(|line| line.strip_prefix(name)?.parse().ok()),
+            ))
+        });
+        println!(
+            "requests a second: {single:.0} without reuse, {reused:.0} with reuse, {plain:.0} with plain Caddy"
+        );
+        Ok([
+            Figure::new(
+                "requests a second: plain Caddy / reuse-connections".into(),
+                Unit::Ratio,
+                plain / reused,
+                1.0 / 0.95,
+            ),
+            count_losses(&output, "image ", "a new image of three entrances", 0.0)?,
+            // Each of the five clients has at most one request on the host.
+            count_losses(&output, "host ", "the loss of one of three entrances", 5.0)?,
+        ])
+    }
+}
+
+/// Returns the figure for the line of a script's `output` that starts with `name`.
+fn count_losses(output: &str, name: &str, change: &str, limit: f64) -> Result<Figure> {
+    let line = output.lines().find_map(|line| line.strip_prefix(name));
+    let probe: Value = serde_json::from_str(line.context("the probe has no result")?)?;
+    let [sent, lost] = ["sent", "lost"].map(|key| probe[key].as_f64().unwrap_or(f64::NAN));
+    println!("{change}: {lost} of {sent} requests lost");
+    ensure!(sent > 0.0, "the probe has sent nothing");
+    Ok(Figure::new(format!("{change} through the proxy: requests lost"), Unit::Count, lost, limit))
 }
