@@ -66,9 +66,9 @@ pub use fault::{Fault, Obstacle, Place, StackError};
 pub use loader::ComposeFile;
 pub use objects::{Data, Network, Object, Volume};
 pub use options::{LoadOptions, Rules, Unsupported};
-#[doc(hidden)]
-pub use plan::Release;
 pub use plan::{Action, LocalImage, Plan, ResolveImage, Step, TaskEffect};
+#[doc(hidden)]
+pub use plan::{Release, update_unattended};
 pub use project::{Project, check_name};
 pub use service::StackService;
 pub use workflow::{

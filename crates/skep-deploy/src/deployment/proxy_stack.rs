@@ -7,7 +7,7 @@ use skep_access::ClusterError;
 use skep_service::{
     api::raw_spec,
     routes::{Entrance, PROXY_PORTS, PROXY_STACK, Route, is_entrance},
-    stack::{ComposeFile, Condition, Project, Workflow},
+    stack::{ComposeFile, Condition, Project, Workflow, update_unattended},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -16,7 +16,7 @@ use crate::proxy::{
     Proxy, VOLUME,
     addresses::check_free_ports,
     assignment::{Assignment, assign_entrances},
-    catch_up, release, services,
+    catch_up, list_spare_entrances, release, services,
 };
 
 /// Each request has a connection of its own, whose port could otherwise stay in use for a minute.
@@ -99,8 +99,12 @@ impl Deployment {
     /// Returns whether the stack has safeguards, and adds the proxy's own settings. The proxy keeps them, because the projects
     /// that share it would otherwise restart it in turn.
     pub(super) fn plan_safeguards(&self, project: &mut Project, current: &Current<'_>) -> bool {
+        let spare = list_spare_entrances(&current.services, &current.access.nodes);
         for caddy in project.services.iter_mut().filter(|one| is_entrance(&one.name)) {
             catch_up::keep_secret(&mut caddy.spec, current.find_service(&caddy.name));
+            if spare.contains(&caddy.name) {
+                update_unattended(&mut caddy.spec);
+            }
         }
         let Some(proxy) = self.as_proxy() else { return self.options.has_safeguards };
         let running = current.services.iter().filter(|one| is_entrance(&one.spec.name));

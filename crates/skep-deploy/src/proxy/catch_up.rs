@@ -6,7 +6,11 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_service::{api::Service, routes::PROXY_STACK, stack::NAMESPACE_LABEL};
+use skep_service::{
+    api::Service,
+    routes::PROXY_STACK,
+    stack::{NAMESPACE_LABEL, update_unattended},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -85,6 +89,7 @@ impl AbsentEntrance {
         let created = secrets.iter().find(|one| one["Spec"]["Name"] == name);
         let mut change = |spec: &mut Value| {
             write_secret(spec, &name);
+            update_unattended(spec);
             spec["TaskTemplate"]["ContainerSpec"]["Secrets"][0]["SecretID"] =
                 created.map(|one| one["ID"].clone()).unwrap_or_default();
             Ok(())

@@ -4,9 +4,9 @@ mod effect;
 mod images;
 mod networks;
 mod ports;
-mod quick;
 mod release;
 mod serving;
+mod temporary;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,9 @@ use skep_engine::ApiVersion;
 use skep_model::Advice;
 use tokio_util::sync::CancellationToken;
 
-pub use self::{effect::TaskEffect, images::LocalImage, release::Release};
+pub use self::{
+    effect::TaskEffect, images::LocalImage, release::Release, temporary::update_unattended,
+};
 use super::{
     NAMESPACE_LABEL, Stacks,
     fault::{Obstacle, StackError},
@@ -382,7 +384,7 @@ fn service_step(
         );
         return Err(new_obstacle(problem, format!("use another `name`, such as {volume}_v2")));
     }
-    let mut changes = diff_specs(&quick::as_written(&old), &quick::as_written(&spec));
+    let mut changes = diff_specs(&temporary::as_written(&old), &temporary::as_written(&spec));
     if is_ignored_placement(&changes) || serving::adopts_unready_tasks(known, &changes) {
         force_update(&mut spec);
     }

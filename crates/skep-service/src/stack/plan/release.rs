@@ -8,7 +8,8 @@ use skep_engine::filters_json;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Action, Desired, Plan, name_networks, quick::as_written, text_at, versions::locate_references,
+    Action, Desired, Plan, name_networks, temporary::as_written, text_at,
+    versions::locate_references,
 };
 use crate::{
     Kind, ServiceError,

@@ -1,4 +1,4 @@
-//! Updates that start all new tasks at once, before the old ones stop. Swarm needs seconds to stop a task.
+//! Update settings that skep chooses for a single update.
 //!
 //! The settings stay in the service, because restoring them would be another update, and the version that a rollback
 //! returns to. A label marks them, so that plans compare what the files say.
@@ -11,9 +11,15 @@ use crate::{
 };
 
 const QUICK_LABEL: &str = "skep.quick-update";
+const UNATTENDED_LABEL: &str = "skep.unattended-update";
 
+/// All new tasks start at once, before the old ones stop. Swarm needs seconds to stop a task.
 fn quick_settings() -> Value {
     json!({"Parallelism": 0, "Order": "start-first"})
+}
+
+fn unattended_settings() -> Value {
+    json!({"Parallelism": 1, "FailureAction": "continue"})
 }
 
 impl StackService {
@@ -27,13 +33,27 @@ impl StackService {
     }
 }
 
-/// Returns a specification without the effect of [`StackService::update_quickly`]. Settings that were changed since stay.
+/// Lets the update of a `ServiceSpec` with one task complete, although that task fails. It is for a service that waits for
+/// its node, and has no update settings of its own.
+///
+/// An engine that is starting may reject a task with "swarm is not active". Swarm replaces that task, but would leave the
+/// update paused permanently.
+pub fn update_unattended(spec: &mut Value) {
+    spec["UpdateConfig"] = unattended_settings();
+    spec["Labels"][UNATTENDED_LABEL] = "true".into();
+}
+
+/// Returns a specification without temporary settings. Settings that were changed since stay.
 pub(super) fn as_written(spec: &Value) -> Value {
     let mut spec = spec.clone();
-    let labels = spec.get_mut("Labels").and_then(Value::as_object_mut);
-    if labels.and_then(|labels| labels.remove(QUICK_LABEL)).is_some() {
-        let wrap = |settings: &Value| json!({"UpdateConfig": settings});
-        if diff_specs(&wrap(&spec["UpdateConfig"]), &wrap(&quick_settings())).is_empty() {
+    let wrap = |settings: &Value| json!({"UpdateConfig": settings});
+    for (label, settings) in
+        [(QUICK_LABEL, quick_settings()), (UNATTENDED_LABEL, unattended_settings())]
+    {
+        let labels = spec.get_mut("Labels").and_then(Value::as_object_mut);
+        if labels.and_then(|labels| labels.remove(label)).is_some()
+            && diff_specs(&wrap(&spec["UpdateConfig"]), &wrap(&settings)).is_empty()
+        {
             spec["UpdateConfig"] = Value::Null;
         }
     }
@@ -81,6 +101,15 @@ mod tests {
             let (written, quick) = load(keys);
             assert_eq!(quick, written, "{keys}");
         }
+    }
+
+    #[test]
+    fn plans_ignore_an_unattended_update() {
+        let (written, _) = load("");
+        let mut running = written.clone();
+        update_unattended(&mut running);
+        assert_eq!(running["UpdateConfig"]["FailureAction"], "continue");
+        assert_eq!(diff_specs(&as_written(&running), &written), []);
     }
 
     #[test]
