@@ -86,6 +86,8 @@ enum Subject {
     Backups,
     /// The replacement of a lost machine
     Replacement,
+    /// What the watcher of the alerts costs a node
+    Alerts,
     /// Requests that an upgrade loses
     Upgrade,
     /// Large logs, stacks and clusters
@@ -138,6 +140,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Backups => Some(bench.measure_backups(runs).await),
         Subject::Replacement => Some(bench.measure_replacement(runs).await),
+        Subject::Alerts => Some(bench.measure_alerts(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
@@ -202,6 +205,9 @@ impl Bench<'_> {
             figures.extend(self.measure_recovery(runs).await?);
             figures.extend(self.measure_backups(runs).await?);
             figures.extend(self.measure_replacement(runs).await?);
+            self.remove_all().await?;
+            figures.extend(self.measure_alerts(1).await?);
+            self.remove_all().await?;
             figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);
             figures.extend(self.virtualbox(runs).await?);

@@ -9,6 +9,7 @@
 //! | `localhost/caddy:2` | Caddy and the ACME server Pebble of Debian unstable, and busybox; only for tests and benchmarks |
 //! | `localhost/python:3.13`, `localhost/postgres:17` | the [stand-ins](stand_ins) for the example application; only for tests and the recording |
 //! | `localhost/docker:cli`, `localhost/restic:0.18` | the [tools] of scheduled jobs and backups; only for tests and benchmarks |
+//! | `localhost/ntfy:2` | the ntfy server of Debian unstable, which receives alerts; only for tests |
 //! | `localhost/redis:8` | Redis, SQLite and busybox; only for tests |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
@@ -57,7 +58,8 @@ enum Contents {
     Programs,
     Nginx,
     Tools,
-    Redis,
+    /// The programs, and all libraries of the packages.
+    Libraries,
     Python {
         requirements: &'static str,
     },
@@ -99,13 +101,21 @@ const CADDY: Image = Image {
     contents: Contents::Programs,
 };
 
+const NTFY: Image = Image {
+    tag: "localhost/ntfy:2",
+    packages: "ntfy,busybox-static",
+    proof: "visitor-request-limit-burst",
+    contents: Contents::Libraries,
+    ..CADDY
+};
+
 const REDIS: Image = Image {
     tag: "localhost/redis:8",
     suite: "trixie",
     packages: "redis-server,sqlite3,busybox-static",
     proof: "appendfsync",
     command: "redis-server",
-    contents: Contents::Redis,
+    contents: Contents::Libraries,
 };
 
 /// Change this number if the same description builds a different image.
@@ -125,7 +135,7 @@ pub(crate) async fn perform(work: &Work) -> Result<Vec<PathBuf>> {
 /// Builds the missing images of all tests, and passes a message about each to `line`.
 pub(crate) async fn build_all(work: &Work, line: impl Fn(&str)) -> Result<()> {
     let others =
-        [stand_ins::PYTHON, stand_ins::POSTGRES, REDIS, tools::DOCKER, tools::RESTIC, CADDY];
+        [stand_ins::PYTHON, stand_ins::POSTGRES, REDIS, tools::DOCKER, tools::RESTIC, CADDY, NTFY];
     for image in IMAGES.iter().chain(&others) {
         ensure_archive(work, image, &line).await?;
     }
@@ -213,7 +223,7 @@ async fn build_image(work: &Work, image: &Image, archive: &Path) -> Result<()> {
     };
     let mut layer = layer::start_layer(image, &packages, is_wanted)?;
     match image.contents {
-        Contents::Programs | Contents::Redis => {}
+        Contents::Programs | Contents::Libraries => {}
         Contents::Nginx => layer::add_nginx(&mut layer)?,
         Contents::Tools => tools::add_applets(&mut layer)?,
         Contents::Python { requirements } => {

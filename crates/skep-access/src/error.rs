@@ -217,6 +217,10 @@ pub enum ClusterError {
     #[error("{problem}")]
     #[doc(hidden)]
     NodeProgram { problem: String, fix: String },
+    /// A watcher has not answered, or cannot reach its receiver.
+    #[error("{problem}")]
+    #[doc(hidden)]
+    Alert { problem: String },
     /// The image of a service was not built.
     #[error("cannot build the image of {service}{}", lines_text(.output))]
     Build { service: String, output: Vec<String> },

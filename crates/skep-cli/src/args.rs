@@ -1,5 +1,6 @@
 //! The command line: what may be written, and nothing about what it does.
 
+pub mod alert;
 pub mod backup;
 pub mod cert;
 pub(crate) mod deprecated;
@@ -282,6 +283,9 @@ pub enum Command<V: Verbs = Eager> {
     /// Manage stacks (Compose files)
     #[command(subcommand, after_help = "Example: skep stack deploy -c compose.yaml shop")]
     Stack(V::Of<stack::Stack>),
+    /// Test the alerts of a cluster
+    #[command(subcommand, after_help = "Example: skep alert test")]
+    Alert(V::Of<alert::Alert>),
     /// List scheduled jobs
     #[command(subcommand, after_help = "Example: skep job ls")]
     Job(V::Of<job::Job>),

@@ -1,5 +1,6 @@
 //! The commands: each calls the libraries and prints the result.
 
+mod alert;
 mod backup;
 mod cert;
 mod clone;
@@ -103,6 +104,7 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         Command::Service(command) => Box::pin(service::run(context, command)).await,
         Command::Secret(command) => objects::run_secret(context, command).await,
         Command::Config(command) => objects::run_config(context, command).await,
+        Command::Alert(verb) => Box::pin(alert::run(context, verb)).await,
         Command::Job(verb) => job::run(context, verb).await,
         Command::Network(command) => network::run(context, command).await,
         Command::Stack(command) => Box::pin(stack::run(context, command)).await,

@@ -97,7 +97,10 @@ impl Preview {
         self.additional.retain(|operation| !operation.is_upkeep());
         stacks
             .into_iter()
-            .filter(|stack| [PROXY_STACK, SCHEDULER_STACK, BACKUP_STACK].contains(&&**stack))
+            .filter(|stack| {
+                [PROXY_STACK, SCHEDULER_STACK, BACKUP_STACK, skep_deploy::alerts::ALERTS_STACK]
+                    .contains(&&**stack)
+            })
             .collect()
     }
 

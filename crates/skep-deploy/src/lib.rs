@@ -34,6 +34,8 @@
 //! **Start reading** at [`rollout::DeployPhase`].
 
 #[doc(hidden)]
+pub mod alerts;
+#[doc(hidden)]
 pub mod backups;
 mod compat;
 pub mod deployment;

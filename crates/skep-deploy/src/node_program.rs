@@ -115,7 +115,7 @@ impl ProgramInstall {
     fn subject(&self) -> &'static str {
         match self.purpose {
             Purpose::HealthCheck => "the health check",
-            Purpose::Scheduler | Purpose::Backups => "the node program",
+            Purpose::Scheduler | Purpose::Backups | Purpose::Alerts => "the node program",
         }
     }
 
@@ -239,7 +239,7 @@ pub async fn equip_machines(cluster: &Cluster, machines: &[MachineName], context
         |one: &Value| needs_program(&one["Spec"]) || needs_program(&one["PreviousSpec"]);
     let mut purposes =
         Vec::from_iter(services.iter().any(has_check).then_some(Purpose::HealthCheck));
-    // The scheduler needs all that the backups need.
+    // The scheduler needs all that the backups and the alerts need.
     purposes.extend(
         services.iter().any(|one| stacks::runs_program(&one["Spec"])).then_some(Purpose::Scheduler),
     );
@@ -248,7 +248,7 @@ pub async fn equip_machines(cluster: &Cluster, machines: &[MachineName], context
     }
     let warn = |name: &str, error: ClusterError| {
         if !error.is_cancelled() {
-            let text = "services with a host name, scheduled jobs and backups may not run here before the next deployment";
+            let text = "services with a host name, scheduled jobs, backups and alerts may not run here before the next deployment";
             context.events.warn(name, format!("{text}: {error}"));
         }
     };

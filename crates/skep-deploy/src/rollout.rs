@@ -39,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::attempt::WayBack;
 pub use self::change::StackChange;
 use crate::{
+    alerts::ALERTS_STACK,
     backups::BACKUP_STACK,
     deployment::{
         Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
@@ -165,7 +166,7 @@ impl Rollout {
     pub fn describe_changes(&self) -> Vec<StackChange> {
         let mut changes: Vec<_> =
             self.plan.steps.iter().filter_map(StackChange::of_object).collect();
-        if [SCHEDULER_STACK, BACKUP_STACK].contains(&self.plan.stack.as_str()) {
+        if [SCHEDULER_STACK, BACKUP_STACK, ALERTS_STACK].contains(&self.plan.stack.as_str()) {
             for change in &mut changes {
                 change.is_upkeep = change.follows_from_release(&self.plan);
             }

@@ -61,6 +61,10 @@ pub enum ReadingKind {
     LostPin,
     /// One of several entrances of the proxy: 1 if it is absent, or differs from the others.
     HttpsEntrance,
+    /// Services with a replica that fails again and again.
+    CrashLoops,
+    /// The messages that wait for the receiver of the alerts.
+    Alerts,
 }
 
 impl ReadingKind {
@@ -101,6 +105,8 @@ impl ReadingKind {
             Self::MissingServices => "missing-services",
             Self::InactiveNode => "inactive-node",
             Self::LostPin => "lost-pin",
+            Self::CrashLoops => "crash-loops",
+            Self::Alerts => "alerts",
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The program that skep runs on the nodes of a swarm, and the rules and formats that skep shares with it.
 //!
-//! **This crate is internal to skep.** Its items can change in any release.
+//! **This crate is internal to skep.** Its items can change in any release, except those that `skep-service` exports.
 //!
 //! ```
 //! use skep_node::schedule::Rule;
@@ -16,23 +16,27 @@
 //! | `health` | the containers of users' services | says why a task does not answer yet |
 //! | [`schedule`] | a task on each manager | starts the runs of scheduled jobs |
 //! | [`backup`] | a scheduled job, and a task on each node | takes off-site backups with restic |
+//! | [`alerts`] | a task on each node | watches the cluster, and sends messages |
+//! | [`judge`] | that task, and skep itself | decides whether a service, a job, a site or a disk is healthy |
 //!
 //! The feature `program` adds the code that only runs on nodes. `docs/internals/design/0024-the-nodes-run-one-program.md`
 //! describes how the program gets there.
 //!
-//! **Never here:** storage, proxying or the placement of tasks, which are the work of restic, Caddy and Swarm; a listening
+//! **Never here:** storage, proxying or the placement of tasks, which are the work of restic, Caddy and Swarm; a published
 //! port; or a dependency on C code, because a user's Rust alone must be able to build the program for another processor.
 //!
 //! **Start reading** at `main.rs`.
 
+pub mod alerts;
 pub mod backup;
 #[cfg(feature = "program")]
 pub mod health;
+pub mod judge;
 pub mod schedule;
 
 /// Only a higher revision replaces the program on a node, so each change of its behavior must raise this number. Stored
 /// services of all earlier revisions start the new program, so it must still accept their arguments.
-pub const REVISION: u32 = 1;
+pub const REVISION: u32 = 2;
 
 /// The directory of a node that has the program.
 pub const NODE_DIRECTORY: &str = "/var/lib/skep-node";
@@ -60,6 +64,9 @@ pub const BINDS_DIRECTORY: &str = "/var/lib/skep-binds";
 
 /// The stack of the proxy.
 pub const PROXY_STACK: &str = "skep-proxy";
+
+/// The proxy's first entrance. The names of further ones begin with it.
+pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
 
 /// The stack of the scheduler.
 pub const SCHEDULER_STACK: &str = "skep-scheduler";

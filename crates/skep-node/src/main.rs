@@ -4,7 +4,12 @@
 #![expect(clippy::disallowed_methods, reason = "the program reads its environment and the clock")]
 
 use std::{
-    io, os::unix::fs::MetadataExt as _, path::Path, process::ExitCode, rc::Rc, time::Duration,
+    io::{self, Write as _},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
+    process::ExitCode,
+    rc::Rc,
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, bail};
@@ -13,6 +18,10 @@ use jiff::Timestamp;
 use skep_engine::{Engine, engine::REQUEST_DEADLINE};
 use skep_node::{
     ENGINE_SOCKET, REVISION, TASK_PROGRAM,
+    alerts::{
+        settings::{RECEIVERS_PATH, Settings},
+        task::{Task, read_own_report},
+    },
     backup::{
         self,
         host::{Docker, Host},
@@ -74,6 +83,13 @@ async fn run_with_engine(words: &[&str]) -> Result<()> {
     let engine = Engine::wait(Path::new(ENGINE_SOCKET), REQUEST_DEADLINE, cancel).await?;
     match *words {
         ["scheduler"] => run_scheduler(&engine).await,
+        ["watcher"] => run_watcher(&engine).await,
+        ["alert-test"] => describe_watcher()?.send_test().await,
+        ["alert-report"] => {
+            let report = read_own_report().await.context("the watcher does not answer")?;
+            println!("{}", String::from_utf8_lossy(&report));
+            Ok(())
+        }
         ["tick", time] => tick(&engine, Timestamp::from_second(time.parse()?)?).await,
         ["backup"] => {
             let settings = job::Settings::read(|name| std::env::var(name).ok())?;
@@ -103,13 +119,40 @@ async fn describe_host(engine: Engine) -> Result<Host> {
     Host::describe(engine, streams, login.into(), Timestamp::now(), log).await
 }
 
+/// Returns a function that says whether the node has got another program. One that an admin has deleted keeps running.
+fn watch_program() -> impl Fn() -> bool {
+    let identify_program = || std::fs::metadata(TASK_PROGRAM).ok().map(|file| file.ino());
+    let own = identify_program();
+    move || identify_program().is_some_and(|present| Some(present) != own)
+}
+
+fn describe_watcher() -> Result<Task> {
+    let read_variable = |name: &str| std::env::var(name).ok();
+    let receivers = skep_read::text(RECEIVERS_PATH, MAX_LOGIN).context("cannot read the URLs")?;
+    Ok(Task {
+        node: read_variable("NODE").context("the variable NODE is missing")?,
+        settings: Settings::read(read_variable).context("a variable is missing or invalid")?,
+        // The parser's error could quote a URL.
+        receivers: serde_json::from_str(&receivers).ok().context("the URLs are invalid")?,
+    })
+}
+
+async fn run_watcher(engine: &Engine) -> Result<()> {
+    let mut stop = signal(SignalKind::terminate())?;
+    let task = describe_watcher()?;
+    // Unlike `println`, this survives a log that cannot be written.
+    let log = |line: &str| drop(writeln!(io::stdout(), "{line}"));
+    tokio::select! {
+        ended = Box::pin(task.watch(engine, Timestamp::now, watch_program(), log)) => ended,
+        _ = stop.recv() => Ok(()),
+    }
+}
+
 /// Ends between two ticks, so that no claimed run is lost. After an update of the program, Swarm starts the new one.
 async fn run_scheduler(engine: &Engine) -> Result<()> {
     let mut stop = signal(SignalKind::terminate())?;
-    // While an admin has deleted the program, this one keeps running.
-    let identify_program = || std::fs::metadata(TASK_PROGRAM).ok().map(|file| file.ino());
-    let own = identify_program();
-    while identify_program().is_none_or(|present| Some(present) == own) {
+    let is_replaced = watch_program();
+    while !is_replaced() {
         let now = Timestamp::now();
         if let Err(error) = tick(engine, now).await {
             eprintln!("{error:#}");

@@ -23,6 +23,17 @@ pub const CLAIM_LABEL: &str = "skep.schedule.claim";
 /// The scheduler starts nothing while any node has this label, with any value.
 pub const HOLD_LABEL: &str = "skep.schedules";
 
+/// The start of the value of [`HOLD_LABEL`] while a restore has not loaded all data.
+pub const RESTORING: &str = "restoring";
+
+/// The value of [`HOLD_LABEL`] in the restored copy of a swarm, where it stays.
+pub const COPY: &str = "copy";
+
+/// Returns whether a service is a scheduled job.
+pub fn is_scheduled(spec: &skep_api::ServiceSpec) -> bool {
+    spec.labels.contains_key(RULE_LABEL)
+}
+
 /// Returns the time in the value of [`CLAIM_LABEL`].
 pub fn parse_claim(claim: &str) -> Option<jiff::Timestamp> {
     jiff::Timestamp::from_second(claim.split(' ').next()?.parse().ok()?).ok()

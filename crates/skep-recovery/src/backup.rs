@@ -181,7 +181,7 @@ impl Backup {
         &self,
         cluster: &Cluster,
     ) -> Result<Option<(String, &'static str)>, ClusterError> {
-        if !schedules::has_scheduler(&self.manifest) {
+        if !schedules::needs_hold(&self.manifest) {
             return Ok(None);
         }
         schedules::read_labels(&self.state)?;
@@ -195,7 +195,7 @@ impl Backup {
         cluster: &Cluster,
         state: &mut ManagerState,
     ) -> Result<(), ClusterError> {
-        if !schedules::has_scheduler(&self.manifest) {
+        if !schedules::needs_hold(&self.manifest) {
             return Ok(());
         }
         schedules::hold_in_state(state, self.is_copy_in(cluster))

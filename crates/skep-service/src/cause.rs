@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Services,
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
+    converge::{RolloutState, is_refused, judge},
     error::ServiceError,
     list::PRESENT,
     logs::{LogQuery, Silence},
     placement::{Obstacle, Site, evaluate_nodes},
     readiness::{Finding, is_automatic},
-    rollout::{RolloutState, is_refused, judge},
 };
 
 /// Number of log lines of a failed task.

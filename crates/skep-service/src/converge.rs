@@ -39,6 +39,8 @@ use std::{
 use jiff::Timestamp;
 use skep_context::{Context, pause, scaled};
 use skep_engine::EngineError;
+pub use skep_node::judge::rollout::{Picture, RolloutState, Slot, is_refused, judge};
+use skep_node::judge::rollout::{has_ended_well, is_for_no_node};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +52,6 @@ use self::{
     pulls::Pulls,
 };
 pub(crate) use self::{liveness::SilentNodes, observe::Overview};
-pub use crate::rollout::{Picture, RolloutState, Slot, is_refused, judge};
 use crate::{
     Services,
     api::{FailureAction, Id, Mode, Service, Task, TaskState, UpdateState, UpdateStatus},
@@ -59,7 +60,6 @@ use crate::{
     find::hostname_of,
     placement::evaluate_nodes,
     readiness::is_checked,
-    rollout::{has_ended_well, is_for_no_node},
 };
 
 /// The default monitor window.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use jiff::{SignedDuration, Timestamp};
+use skep_node::judge::crash::find_crash_loop;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -18,6 +19,8 @@ use crate::{
     job_labels::is_one_off,
     list::PRESENT,
 };
+
+type ServiceTasks = (Service, Vec<Task>);
 
 /// An unhealthy service.
 #[derive(Debug, Clone)]
@@ -129,13 +132,43 @@ impl Services {
         now: SystemTime,
         cancel: &CancellationToken,
     ) -> Result<Vec<Unhealthy>, ServiceError> {
+        let now = Timestamp::try_from(now).unwrap_or(Timestamp::MAX);
+        let (services, nodes) = self.list_with_tasks(is_meant, cancel).await?;
+        let check = |(service, tasks): (Service, Vec<Task>)| {
+            let trouble = Trouble::of(&service, &tasks, &nodes, now)?;
+            Some(Unhealthy { service, trouble })
+        };
+        Ok(services.into_iter().filter_map(check).collect())
+    }
+
+    /// Returns the names of the services with a replica that fails again and again.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    #[doc(hidden)]
+    pub async fn list_crash_loops(
+        &self,
+        now: SystemTime,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<String>, ServiceError> {
+        let now = Timestamp::try_from(now).unwrap_or(Timestamp::MAX);
+        let mut services = self.list_with_tasks(|_| true, cancel).await?.0;
+        services.retain(|(service, tasks)| find_crash_loop(service, tasks, now).is_some());
+        Ok(services.into_iter().map(|(service, _)| service.spec.name).collect())
+    }
+
+    /// Returns the selected services with the tasks of their current specifications, and all nodes.
+    async fn list_with_tasks(
+        &self,
+        is_meant: impl Fn(&Service) -> bool,
+        cancel: &CancellationToken,
+    ) -> Result<(Vec<ServiceTasks>, Vec<Node>), ServiceError> {
         let mut services = self.list(cancel).await?;
         // A temporary service lacks its task while it starts, and its creator reports its failure.
         services.retain(|service| is_meant(service) && !is_one_off(&service.spec));
         if services.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         }
-        let now = Timestamp::try_from(now).unwrap_or(Timestamp::MAX);
         let own = services.iter().map(|service| ("service", service.id.as_str()));
         let filters: Vec<_> = own.chain([PRESENT]).collect();
         let (tasks, nodes) = tokio::try_join!(self.tasks(&filters, cancel), self.nodes(cancel))?;
@@ -143,12 +176,11 @@ impl Services {
         for task in tasks {
             tasks_of.entry(task.service_id.clone()).or_default().push(task);
         }
-        let check = |service: Service| {
+        let add_tasks = |service: Service| {
             let tasks = tasks_of.remove(&service.id).unwrap_or_default();
-            let trouble = Trouble::of(&service, &tasks, &nodes, now)?;
-            Some(Unhealthy { service, trouble })
+            (service, tasks)
         };
-        Ok(services.into_iter().filter_map(check).collect())
+        Ok((services.into_iter().map(add_tasks).collect(), nodes))
     }
 
     /// The most informative task of an unhealthy service.

@@ -1,6 +1,7 @@
 //! The labels that mark a service as a scheduled or one-off job.
 
 use serde_json::Value;
+pub use skep_node::schedule::is_scheduled;
 pub(crate) use skep_node::{
     RUN_LABEL,
     schedule::{CLAIM_LABEL, RULE_LABEL},
@@ -11,11 +12,6 @@ use crate::api::ServiceSpec;
 /// The service label with the cron expression.
 pub(crate) const CRON_LABEL: &str = "skep.schedule";
 pub(crate) const ZONE_LABEL: &str = "skep.schedule.timezone";
-
-/// Returns whether a service is a scheduled job.
-pub fn is_scheduled(spec: &ServiceSpec) -> bool {
-    spec.labels.contains_key(RULE_LABEL)
-}
 
 /// Returns whether the JSON of a `ServiceSpec` is that of a scheduled job.
 pub fn has_schedule(spec: &Value) -> bool {

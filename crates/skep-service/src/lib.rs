@@ -58,7 +58,6 @@ pub mod probe;
 pub mod readiness;
 pub mod rebalance;
 pub mod rollback;
-mod rollout;
 pub mod routes;
 pub mod rows;
 pub mod running;

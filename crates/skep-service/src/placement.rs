@@ -5,14 +5,13 @@
 //! Source: SwarmKit, `manager/scheduler/filter.go` and `manager/constraint/constraint.go`. Plugins
 //! and cluster volumes are not checked.
 
-mod constraint;
-
 use std::{collections::BTreeMap, fmt};
 
 use serde_json::Value;
 use skep_model::natural;
+pub(crate) use skep_node::judge::constraint::is_eligible;
+use skep_node::judge::constraint::{self, Constraint};
 
-use self::constraint::Constraint;
 use crate::api::{
     Availability, Id, Mode, Node, NodeState, Platform, PublishedPort, Service, Task, TaskState,
 };
@@ -135,14 +134,6 @@ pub fn find_inactive_node<'n>(service: &Service, nodes: &'n [Node]) -> Option<&'
     let inactive =
         nodes.iter().find(|node| matches!(obstacles(node)[..], [Obstacle::Unavailable { .. }]));
     inactive.filter(|_| nodes.iter().all(|node| !obstacles(node).is_empty()))
-}
-
-/// Whether a node is eligible for tasks of the service: it is ready, not drained, and satisfies the
-/// constraints. A global service has a task on each eligible node.
-pub(crate) fn is_eligible(service: &Service, node: &Node) -> bool {
-    node.state == NodeState::Ready
-        && node.availability == Availability::Active
-        && meets_constraints(service, node)
 }
 
 /// Whether a node satisfies the constraints of a service, in any state.

@@ -8,6 +8,9 @@ pub mod rules;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skep_node::judge::site::{
+    self, HOSTS_LABEL, PATH_HOSTS_LABEL, PATH_LABEL, PORT_LABEL, REDIRECTS_LABEL, RULED_HOSTS_LABEL,
+};
 
 #[doc(hidden)]
 pub use self::entrances::{Entrance, is_entrance, is_entrance_volume};
@@ -17,34 +20,18 @@ use crate::api::{Service, ServiceSpec};
 pub const PROXY_STACK: &str = skep_node::PROXY_STACK;
 
 /// The proxy, which publishes ports 80 and 443 on its node. Further entrances have a number: `skep-proxy_caddy-2`.
-pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
+pub const PROXY_SERVICE: &str = skep_node::PROXY_SERVICE;
 
 #[doc(hidden)]
 pub const PROXY_PORTS: [u16; 2] = [80, 443];
-
-/// Names in ASCII, separated by commas.
-const HOSTS_LABEL: &str = "skep.https.hosts";
-
-/// Replaces [`HOSTS_LABEL`] in a route with a path. Releases that know no paths then ignore the route, instead of giving the
-/// service a share of all requests for its names.
-const PATH_HOSTS_LABEL: &str = "skep.https.path-hosts";
-
-/// Replaces both in a route with rules. Releases that know no rules then drop the route, instead of serving it without them.
-const RULED_HOSTS_LABEL: &str = "skep.https.ruled-hosts";
 
 pub(crate) const RULES_LABEL: &str = "skep.https.rules";
 
 const REUSE_LABEL: &str = "skep.https.reuse-connections";
 
-const PORT_LABEL: &str = "skep.https.port";
-
-const PATH_LABEL: &str = "skep.https.path";
-
-const REDIRECTS_LABEL: &str = "skep.https.redirect-from";
-
 /// The path and query that health checks request.
 #[doc(hidden)]
-pub const HEALTH_PATH_LABEL: &str = "skep.https.health-path";
+pub const HEALTH_PATH_LABEL: &str = site::HEALTH_PATH_LABEL;
 
 /// Marks a service whose server errors are a problem for monitoring. It is a label, because a monitor needs no cluster file.
 #[doc(hidden)]

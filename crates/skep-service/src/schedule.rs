@@ -5,13 +5,12 @@
 
 mod copies;
 mod listing;
-mod outcome;
 mod runs;
 mod times;
 
-pub use skep_node::schedule::HOLD_LABEL;
+pub use skep_node::{judge::job::JobOutcome, schedule::HOLD_LABEL};
 
-pub use self::{listing::ScheduledJob, outcome::JobOutcome, runs::Run, times::Schedule};
+pub use self::{listing::ScheduledJob, runs::Run, times::Schedule};
 pub use crate::job_labels::{forget_runs, has_schedule, is_any_job, is_scheduled};
 
 /// The stack that starts the runs of all jobs.
@@ -22,4 +21,4 @@ pub const SCHEDULER_SERVICE: &str = "skep-scheduler_cron";
 
 /// The value of [`HOLD_LABEL`] while a restore has not loaded all data. The names of single volumes follow it, each
 /// after a space.
-pub const RESTORING: &str = "restoring";
+pub const RESTORING: &str = skep_node::schedule::RESTORING;

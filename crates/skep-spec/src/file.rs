@@ -6,6 +6,7 @@
 //! [`ClusterFile`](crate::ClusterFile) converts a file to a [`ClusterSpec`](crate::ClusterSpec), and [`File::describe`] a cluster to a file.
 //! An [`Editor`] changes a file's text.
 
+mod alerts;
 mod backup;
 mod compat;
 mod describe;
@@ -24,6 +25,7 @@ mod written;
 
 pub(crate) use self::host::ResolvedHost;
 pub(crate) use self::{
+    alerts::WrittenFormat,
     backup::WrittenBackup,
     document::{Document, EDITION},
     node::{DEFAULT_MANAGERS, DEFAULT_WORKERS, list_addresses, list_engine_versions},

@@ -1,10 +1,12 @@
 //! Converts a cluster file, with the files that it names, to a spec.
 
+mod alerts;
 mod backup;
 mod checkout;
 mod credentials;
 pub(crate) mod encrypted;
 pub(crate) mod hosts;
+mod logins;
 mod proxy;
 mod scheduler;
 mod secret_files;
@@ -247,6 +249,7 @@ impl ClusterFile {
             }
             deployments.push(backups);
         }
+        deployments.extend(self.read_alerts_stack(name, environment)?);
         let mut publish = file.publish.clone();
         let recorded = record.as_ref().map_or(&[][..], |record| &record.publish);
         let local = (!is_public).then_some(proxy::LocalPorts { of_file: &mut publish, recorded });

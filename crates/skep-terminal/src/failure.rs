@@ -279,6 +279,8 @@ impl From<ClusterError> for Failure {
             ClusterError::Backup { .. } => Failure::of(Exit::Failed, &error).with_fix(
                 "correct that, and run `skep backup now`; `skep service logs skep-backup_job` has details",
             ),
+            ClusterError::Alert { .. } => Failure::of(Exit::Failed, &error)
+                .with_fix("check the URLs in [alerts], and that the nodes reach them; `skep up` applies a change"),
             ClusterError::NodeProgram { fix, .. } => {
                 Failure::of(Exit::Partly, &error).with_fix(format!("{fix}; then run `skep up`"))
             }

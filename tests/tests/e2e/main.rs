@@ -178,6 +178,7 @@ fn main() -> ExitCode {
         distant_hosts_get_each_layer_once,
         the_site_outlasts_each_of_three_entrances,
         entrances_are_upgraded_and_restored,
+        each_trouble_is_one_alert_and_one_all_clear,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

@@ -56,6 +56,8 @@ const ENTRANCES_UPKEEP: &str = include_str!("../../fixtures/sessions/entrances-u
 const VISITORS: &str = include_str!("../../fixtures/sessions/entrances.sh");
 const ENTRANCES_PAGE: &str = include_str!("../../../docs/entrances.md");
 const RULES_PAGE: &str = include_str!("../../../docs/proxy-rules.md");
+const RECEIVER: &str = include_str!("../../fixtures/sessions/alerts.sh");
+const ALERTS: &str = include_str!("../../fixtures/sessions/alerts.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
 /// The page has a table for S3, which no test can reach.
@@ -241,6 +243,14 @@ pub(crate) fn entrances_are_upgraded_and_restored() {
     });
 }
 
+pub(crate) fn each_trouble_is_one_alert_and_one_all_clear() {
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _stand_ins = copy_example(lab);
+        let _receiver = BaseImage::import(lab, "ntfy-2");
+        as_ann.follow(ALERTS);
+    });
+}
+
 pub(crate) fn strangers_reach_only_public_ports() {
     on_three_hosts(|_, _, as_ann, _| as_ann.follow(FIREWALL));
 }
@@ -287,7 +297,7 @@ fn on_three_hosts_of(
     ann.file("addresses", String::from_iter(hosts.iter().flat_map(|host| [&host.address, "\n"])));
     ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
-        "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} BALANCER={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}{VISITORS}",
+        "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} BALANCER={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}{VISITORS}{RECEIVER}",
         locate_earlier_release().display(),
         locate_arm_rust().display(),
         hosts::DEBIAN_12.name,

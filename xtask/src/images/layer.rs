@@ -156,7 +156,7 @@ pub(super) fn is_wanted(path: &str) -> bool {
     let parts: Vec<_> = path.split('/').collect();
     match parts.as_slice() {
         ["bin" | "sbin" | "lib" | "lib64"]
-        | ["usr", "bin", "busybox" | "caddy" | "pebble"]
+        | ["usr", "bin", "busybox" | "caddy" | "ntfy" | "pebble"]
         | ["usr", "sbin", "nginx"]
         | ["usr", "lib64", _]
         | ["etc", "nginx", "mime.types"] => true,

@@ -5,8 +5,9 @@ use super::{
     tree::{File, Tree},
 };
 
-/// The command line, and the modules that word its messages.
-const COMMAND_LINE: [&str; 7] = [
+/// The command line, and the modules that word its messages. An alert is such a message, which a node sends.
+const COMMAND_LINE: [&str; 8] = [
+    "crates/skep-node/src/alerts/message",
     "crates/skep-cli/",
     "crates/skep-docker-machine/",
     "crates/skep-terminal/src/advice",

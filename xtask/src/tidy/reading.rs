@@ -20,7 +20,7 @@ const BARE: [&str; 9] = [
 ];
 
 /// Exceptions, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 14] = [
+const EXCEPTIONS: [(&str, &str, &str); 15] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
@@ -31,6 +31,7 @@ const EXCEPTIONS: [(&str, &str, &str); 14] = [
         ".take(MAX_PROGRAM",
         "a stream with a limit",
     ),
+    ("crates/skep-node/src/alerts/task/peers.rs", ".take(MAX_REPORT", "a stream with a limit"),
     ("crates/skep-deploy/src/images/download.rs", ".take(PIECE_SIZE", "one piece of an archive"),
     ("crates/skep-guest/src/adopt/team.rs", "output.read_line(", "the caller limits the stream"),
     (

@@ -27,7 +27,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     ("Machines", &["machine", "logs", "os"]),
     ("Swarm", &["swarm", "node", "network", "secret", "config"]),
-    ("Services", &["service", "stack", "job", "volume", "backup"]),
+    ("Services", &["service", "stack", "job", "volume", "backup", "alert"]),
     ("Images and certificates", &["image", "registry", "cert"]),
     ("Setup", &["doctor", "support", "shell-init", "completions", "man", "version", "help"]),
 ];

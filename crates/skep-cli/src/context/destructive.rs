@@ -121,6 +121,7 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         // Guest systems do not belong to a cluster.
         | Command::Os(_)
         | Command::Backup(Backup::Ls { .. })
+        | Command::Alert(_)
         | Command::Job(_)
         | Command::Plan(_)
         | Command::File(_)

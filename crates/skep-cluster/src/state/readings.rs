@@ -1,5 +1,6 @@
 //! Measures what precedes failures: certificates, the quorum, disks, clocks, versions, services, data, backups.
 
+mod alerts;
 mod backups;
 mod data;
 mod drift;
@@ -24,6 +25,7 @@ use skep_access::{
 use skep_engine::Engine;
 use skep_guest::Vitals;
 use skep_model::{MachineName, Reading, ReadingKind as Kind};
+use skep_node::judge::limits::{DAY, MAX_DISK_PERCENT, format_span};
 use skep_pki::{store::AUTHORITY, valid_until};
 use skep_service::{Services, health::Trouble};
 use skep_spec::{ClusterFile, find_origin};
@@ -33,12 +35,8 @@ use tokio_util::sync::CancellationToken;
 #[doc(hidden)]
 pub use self::network::describe_open_ports;
 
-const DAY: i64 = 86_400;
-
 /// From then on, `up` renews the certificate of an engine.
 const CERTIFICATE_MARGIN: i64 = 30 * DAY;
-
-const MAX_DISK_PERCENT: u64 = 90;
 
 /// Takes all readings in parallel. `unanswered` names the machines whose readings are missing. The age of the last
 /// backup is only a problem beyond `max_backup_age`. The edition is that of the file that this store has last applied.
@@ -136,6 +134,14 @@ pub async fn take_readings_for(
     for reading in all.iter_mut().filter(|one| one.kind == Kind::MissingServices) {
         reading.is_problem &= has_edition;
     }
+    let is_new = |one: &&mut Reading| matches!(one.kind, Kind::CrashLoops | Kind::Alerts);
+    for reading in all.iter_mut().filter(is_new).filter(|one| one.is_problem && !has_edition) {
+        reading.is_problem = false;
+        reading.notes.push(format!(
+            "{}; with `edition = 2027` in the cluster file, that fails the check",
+            reading.text
+        ));
+    }
     // The metrics have one value for all changes of a host, which is that of the last.
     all.sort_by_key(|one| (!one.kind.is_cause(), one.kind, one.kind.is_cause() && one.is_problem));
     all
@@ -168,8 +174,11 @@ async fn read_swarm(
 ) -> Result<(Vec<Reading>, i64), ClusterError> {
     let services = Services::new(manager);
     let swarm = manager.get_json::<Value>("/swarm", &[], cancel).await?;
-    let (nodes, unhealthy) =
-        tokio::try_join!(services.nodes(cancel), services.unhealthy(|_| true, now, cancel))?;
+    let (nodes, unhealthy, crashing) = tokio::try_join!(
+        services.nodes(cancel),
+        services.unhealthy(|_| true, now, cancel),
+        services.list_crash_loops(now, cancel)
+    )?;
     let [quorum, mut versions] = judge_nodes(&nodes);
     versions.notes.extend(engines::describe_cut_connections(manager, &nodes, cancel).await?);
     let mut all = vec![quorum, versions];
@@ -195,6 +204,7 @@ async fn read_swarm(
     }
     all.push(judge_names(Kind::PausedUpdates, &paused));
     all.push(judge_names(Kind::ServicesLackingTasks, &lacking));
+    all.extend((!crashing.is_empty()).then(|| judge_names(Kind::CrashLoops, &crashing)));
     all.extend(Box::pin(jobs::read_jobs(&services, &nodes, now, cancel)).await?);
     // swarmkit renews when 50 to 80 % of the time have passed.
     Ok((
@@ -290,14 +300,6 @@ fn judge_backup(age: Option<i64>, limit: Option<Duration>) -> Reading {
 fn seconds_between(earlier: SystemTime, later: SystemTime) -> i64 {
     let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     later.duration_since(earlier).map_or_else(|before| -seconds(before.duration()), seconds)
-}
-
-fn format_span(seconds: i64) -> String {
-    match seconds / 60 {
-        minutes @ ..120 => format!("{minutes} min"),
-        minutes @ ..2880 => format!("{} h", minutes / 60),
-        _ => format!("{} days", seconds / DAY),
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the stacks of the scheduler and of the backups need on the nodes, and what any stack does without the node program.
+//! What the stacks of the scheduler, the backups and the alerts need on the nodes, and what any stack does without the node program.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use skep_access::{
     ClusterError, Home,
     connect::nodes::{NodeEngine, Silence},
 };
-use skep_node::{EMPTY_IMAGE, backup::BACKUP_STACK};
+use skep_node::{EMPTY_IMAGE, alerts::ALERTS_STACK, backup::BACKUP_STACK};
 use skep_service::{
     api::{Availability, Node, NodeRole},
     schedule::SCHEDULER_STACK,
@@ -27,11 +27,12 @@ impl Deployment {
         match &*self.project.stack {
             SCHEDULER_STACK if has_program => Some(Purpose::Scheduler),
             BACKUP_STACK if has_program => Some(Purpose::Backups),
+            ALERTS_STACK if has_program => Some(Purpose::Alerts),
             _ => None,
         }
     }
 
-    /// The scheduler needs the program on the managers, and the backups on all nodes.
+    /// The scheduler needs the program on the managers, and the other stacks on all nodes.
     pub(super) async fn plan_own_stack(
         &self,
         project: &mut Project,
@@ -45,7 +46,7 @@ impl Deployment {
         let access = current.access;
         let found = inspect_nodes(access, cancel).await?;
         let mut needed = Vec::from_iter(&access.nodes);
-        needed.retain(|node| purpose == Purpose::Backups || node.role == NodeRole::Manager);
+        needed.retain(|node| purpose != Purpose::Scheduler || node.role == NodeRole::Manager);
         let is_needed = |node: &NodeEngine| needed.iter().any(|one| one.id == node.id);
         let mut install = ProgramInstall::plan(purpose, access, &found.answered, is_needed);
 
@@ -58,12 +59,14 @@ impl Deployment {
             .into_iter()
             .filter(|node| node.availability != Availability::Drain)
             .partition(|node| unsupported.contains(&node.id));
-        if purpose == Purpose::Scheduler && !supported.is_empty() {
-            // One scheduler is enough.
+        if purpose != Purpose::Backups && !supported.is_empty() {
+            // One scheduler is enough, and the other watchers see most of a node without one.
             let placement = &mut project.services[0].spec["TaskTemplate"]["Placement"];
-            if let Some(constraints) = placement["Constraints"].as_array_mut() {
-                constraints
-                    .extend(unsupported.iter().map(|node| format!("node.id!={}", node.id).into()));
+            let mut constraints = placement["Constraints"].as_array().cloned().unwrap_or_default();
+            constraints
+                .extend(unsupported.iter().map(|node| format!("node.id!={}", node.id).into()));
+            if !constraints.is_empty() {
+                placement["Constraints"] = constraints.into();
             }
         } else {
             install.unsupported = unsupported.iter().map(|node| node.called().into()).collect();

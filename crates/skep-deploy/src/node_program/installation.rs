@@ -6,7 +6,7 @@ use flate2::Compression;
 use skep_access::ClusterError;
 use skep_context::Context;
 use skep_guest::{Command, Guest, GuestError};
-use skep_node::{EMPTY_IMAGE, NODE_DIRECTORY, REVISION};
+use skep_node::{EMPTY_IMAGE, NODE_DIRECTORY, REVISION, alerts};
 use skep_service::readiness::{self, FIND_PROGRAM};
 use tokio::io::{AsyncReadExt as _, duplex, empty};
 use tokio_util::sync::CancellationToken;
@@ -35,6 +35,7 @@ pub(crate) enum Purpose {
     HealthCheck,
     Scheduler,
     Backups,
+    Alerts,
 }
 
 /// What a node has of the program.
@@ -87,6 +88,7 @@ impl Installation {
             Purpose::HealthCheck => self.has_check,
             Purpose::Scheduler => self.revision.is_some() && self.has_image,
             Purpose::Backups => self.revision.is_some(),
+            Purpose::Alerts => self.revision >= Some(alerts::FIRST_REVISION) && self.has_image,
         }
     }
 

@@ -8,6 +8,7 @@ use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, error::with_causes};
 use skep_context::{Context, scaled};
+use skep_node::judge::site::Answer;
 use skep_service::{
     api::{Mode, Service},
     converge::Shortfall,
@@ -86,22 +87,12 @@ impl RouteOutcome {
 
     /// Reads the exit code and the output of `wget`.
     fn parse(code: i64, output: &str) -> Self {
-        let unknown = || Self::Unknown(format!("`wget` in the proxy has printed `{output}`"));
-        match (code, output.split_once(' ')) {
-            (0, Some(("status", status))) => {
-                status.parse().map_or_else(|_| unknown(), Self::Answered)
-            }
-            (0, Some(("error", error)))
-                if error.starts_with("dial ") || error.starts_with("no upstreams") =>
-            {
-                Self::Unreached(error.into())
-            }
-            (0, Some(("error", error))) => Self::Silent(error.into()),
+        match (code, Answer::parse(output)) {
             (126 | 127, _) => Self::Unsupported("the proxy's image has no `wget`".into()),
-            _ if output.contains("Connection refused") => {
-                Self::Unreached("the proxy does not listen yet".into())
-            }
-            _ => unknown(),
+            (0, Some(Answer::Status(status))) => Self::Answered(status),
+            (0, Some(Answer::Silent(error))) => Self::Silent(error.into()),
+            (_, Some(Answer::Unreached(error))) => Self::Unreached(error.into()),
+            _ => Self::Unknown(format!("`wget` in the proxy has printed `{output}`")),
         }
     }
 

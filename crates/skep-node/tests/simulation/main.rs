@@ -1,6 +1,7 @@
 //! The backup job on two simulated nodes, with a fault at each of its steps. The job, the node's task and the watchdog are
 //! real; the engines, restic and time are simulated.
 
+mod alerts;
 mod engines;
 mod processes;
 mod world;

@@ -6,7 +6,11 @@ use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, error::Rec
 use skep_context::Context;
 use skep_data::manager_state::{ManagerState, NodeLabels};
 use skep_deploy::backups::{BACKUP_JOB, BACKUP_STACK, Repository, Restic};
-use skep_node::backup::owner::{begin_generation, read_generation};
+use skep_node::{
+    alerts::WATCHER_SERVICE,
+    backup::owner::{begin_generation, read_generation},
+    schedule::COPY,
+};
 use skep_service::{
     Services,
     make::Resolve,
@@ -19,12 +23,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::manifest::Manifest;
 
-/// The value of the label in a copy, where it stays.
-const COPY: &str = "copy";
-
-/// Returns whether the swarm of a backup starts scheduled jobs.
-pub(super) fn has_scheduler(manifest: &Manifest) -> bool {
-    manifest.objects.values().any(|one| one.kind == "service" && one.name == SCHEDULER_SERVICE)
+/// Returns whether the swarm of a backup starts scheduled jobs or sends alerts.
+pub(super) fn needs_hold(manifest: &Manifest) -> bool {
+    manifest.objects.values().any(|one| {
+        one.kind == "service" && [SCHEDULER_SERVICE, WATCHER_SERVICE].contains(&&*one.name)
+    })
 }
 
 /// Labels the nodes of a state, so that the hold precedes the scheduler's first task.

@@ -6,13 +6,13 @@ use std::{
 };
 
 use skep_model::{Events, Span};
+use skep_node::judge::rollout::has_ended_well;
 use tokio::time::Instant;
 
 use super::{Picture, Shortfall, Slot, findings::Findings, is_small};
 use crate::{
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
     cause::task_name,
-    rollout::has_ended_well,
 };
 
 /// The running steps.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use skep_node::schedule::{HOLD_LABEL, Rule};
 use tokio_util::sync::CancellationToken;
 
-use super::outcome::JobOutcome;
+use super::JobOutcome;
 use crate::{
     ServiceError, Services,
     api::{Id, Service},

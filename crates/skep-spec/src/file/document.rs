@@ -13,6 +13,7 @@ use toml::de::{DeTable, Deserializer};
 
 use super::{
     FileError, Settings,
+    alerts::WrittenAlerts,
     backup::WrittenBackup,
     machine::{WrittenMachine, quote_engine_versions},
     network::WrittenNetwork,
@@ -89,6 +90,8 @@ pub(crate) struct Document {
     pub(crate) scheduler: Option<WrittenScheduler>,
     /// Scheduled off-site backups.
     pub(crate) backup: Option<WrittenBackup>,
+    /// The messages that the cluster sends when it is in trouble.
+    pub(crate) alerts: Option<WrittenAlerts>,
 }
 
 /// The settings of the scheduler.

@@ -1,9 +1,6 @@
 //! Reads the table `[backup]` and its files.
 
-use std::{
-    fmt::Display,
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 use skep_access::ClusterError;
 use skep_deploy::{
@@ -12,13 +9,12 @@ use skep_deploy::{
 };
 use skep_model::{Events, Reason};
 use skep_read::limit;
-use skep_service::{
-    schedule::Schedule,
-    stack::{Workflow, has_encrypted_name},
-};
+use skep_service::{schedule::Schedule, stack::Workflow};
 
-use super::{ClusterFile, refuse, unreadable};
+use super::{ClusterFile, refuse};
 use crate::{file::WrittenBackup, user::UserEnvironment};
+
+const TABLE: &str = "backup";
 
 /// A system's bundle of CAs has about 220 kB. With the other logins and in Base64, it must fit into one secret.
 const MAX_BUNDLE: u64 = 300 * 1024;
@@ -38,9 +34,9 @@ impl ClusterFile {
     pub fn read_repository(&self, user: UserEnvironment<'_>) -> Result<Repository, ClusterError> {
         let missing = || refuse(format!("{} has no table [backup]", self.path.display()));
         let table = self.document.backup.as_ref().ok_or_else(missing)?;
-        check_target(table).map_err(|problem| self.refuse_table(problem))?;
-        let read = |path: &PathBuf| self.read_login_file(path, limit::KEY, user);
-        let read_bundle = |path: &PathBuf| self.read_login_file(path, MAX_BUNDLE, user);
+        check_target(table).map_err(|problem| self.refuse_table(TABLE, problem))?;
+        let read = |path: &PathBuf| self.read_login_file(TABLE, path, limit::KEY, user);
+        let read_bundle = |path: &PathBuf| self.read_login_file(TABLE, path, MAX_BUNDLE, user);
         let key = if table.host_key.is_some() { "SSH_KEY" } else { "AWS_SECRET_ACCESS_KEY" };
         let variables = [
             ("RESTIC_PASSWORD", Some(read(&table.password_file)?)),
@@ -69,18 +65,9 @@ impl ClusterFile {
         self.document.proxy = None;
         self.document.scheduler = None;
         self.document.backup = None;
+        self.document.alerts = None;
         self.content = self.document.clone().into();
         self
-    }
-
-    /// Returns the encrypted files that the table names.
-    pub(super) fn list_encrypted_logins(&self) -> impl Iterator<Item = PathBuf> {
-        let named = self
-            .document
-            .backup
-            .iter()
-            .flat_map(|table| table.key_file.iter().chain([&table.password_file]));
-        named.filter(|path| has_encrypted_name(path)).map(|path| self.directory().join(path))
     }
 
     /// Returns the stack that takes the backups, if the file has the table.
@@ -104,22 +91,23 @@ impl ClusterFile {
             cron: table.schedule.clone().unwrap_or("0 3 * * *".into()),
             timezone: table.timezone.clone().unwrap_or("UTC".into()),
             keep: table.list_kept(),
-            max_pause: max_pause
-                .ok_or_else(|| self.refuse_table("`max-pause` must be a time from 1s to 24h"))?,
+            max_pause: max_pause.ok_or_else(|| {
+                self.refuse_table(TABLE, "`max-pause` must be a time from 1s to 24h")
+            })?,
             heartbeat: table.heartbeat.clone(),
         };
         Schedule::parse(&settings.cron, Some(&settings.timezone))
-            .map_err(|problem| self.refuse_table(problem))?;
+            .map_err(|problem| self.refuse_table(TABLE, problem))?;
         if settings.keep.is_empty() {
-            return Err(self.refuse_table("`keep` must keep at least one backup"));
+            return Err(self.refuse_table(TABLE, "`keep` must keep at least one backup"));
         }
         let is_url = |text: &str| {
             (text.starts_with("https://") || text.starts_with("http://")) && is_plain(text)
         };
         if !table.heartbeat.as_deref().is_none_or(is_url) {
-            return Err(self.refuse_table("`heartbeat` must be an http or https URL"));
+            return Err(self.refuse_table(TABLE, "`heartbeat` must be an http or https URL"));
         }
-        let password = self.read_login_bytes(&table.password_file, limit::KEY, user)?;
+        let password = self.read_login_bytes(TABLE, &table.password_file, limit::KEY, user)?;
         if has_inner_return(&password) {
             let text = format!(
                 "{} has several lines with carriage returns, which skep removes from the password; restic alone would \
@@ -136,46 +124,6 @@ impl ClusterFile {
         }
         let project = settings.build_project()?;
         Ok(Some(Deployment::new(project, Workflow::default())))
-    }
-
-    fn read_login_bytes(
-        &self,
-        path: &Path,
-        limit: u64,
-        user: UserEnvironment<'_>,
-    ) -> Result<Vec<u8>, ClusterError> {
-        let path = self.locate_file(path, user);
-        let bytes = match (has_encrypted_name(&path), self.find_keyring(user)) {
-            (true, Some(keyring)) => keyring.decrypt_file(&path),
-            (true, None) => {
-                return Err(
-                    self.refuse_table(format!("{} needs `secret-recipients`", path.display()))
-                );
-            }
-            (false, _) => skep_read::bytes(&path, limit),
-        };
-        bytes.map_err(unreadable(&path))
-    }
-
-    /// Returns the text without the white space around it, as restic reads a password file. Its lines end in LF, so that
-    /// colleagues on all systems have the same password.
-    fn read_login_file(
-        &self,
-        path: &Path,
-        limit: u64,
-        user: UserEnvironment<'_>,
-    ) -> Result<String, ClusterError> {
-        let bytes = self.read_login_bytes(path, limit, user)?;
-        let path = self.locate_file(path, user);
-        let text = skep_read::utf8(bytes).map_err(unreadable(&path))?;
-        if text.trim().is_empty() || text.contains('\0') {
-            return Err(self.refuse_table(format!("{} has no text", path.display())));
-        }
-        Ok(text.trim().replace("\r\n", "\n"))
-    }
-
-    fn refuse_table(&self, problem: impl Display) -> ClusterError {
-        refuse(format!("{}: [backup]: {problem}", self.path.display()))
     }
 }
 

@@ -20,12 +20,8 @@ impl ClusterFile {
         events: &Events,
     ) -> Result<(), ClusterError> {
         let keys = &self.document;
-        let logins = keys
-            .backup
-            .iter()
-            .flat_map(|table| table.key_file.iter().chain([&table.password_file]));
         let of_proxy = keys.proxy.iter().flat_map(|table| &table.certificates).map(|one| &one.key);
-        let named = logins.chain(of_proxy).filter(|path| !has_encrypted_name(path));
+        let named = self.list_logins().chain(of_proxy).filter(|path| !has_encrypted_name(path));
         let mut paths: Vec<PathBuf> = named.map(|path| self.locate_file(path, user)).collect();
         paths.extend(nodes.iter().filter_map(|node| node.key.clone()));
         paths.extend(self.find_keyring(user).iter().flat_map(Keyring::list_files).cloned());

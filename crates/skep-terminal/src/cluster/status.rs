@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skep_cluster::state::status::{MachineStatus, Status};
-use skep_model::{MachineName, Reading, Role};
+use skep_model::{MachineName, Reading, ReadingKind, Role};
 use skep_swarm::{Availability, LocalNodeState, LocalState};
 
 use crate::{
@@ -67,6 +67,12 @@ fn describe_result(reading: &Reading) -> &'static str {
         Reading { is_problem: true, .. } => "problem",
         // Such a reading only exists if something has changed.
         Reading { kind, .. } if kind.is_cause() => "warning",
+        // Without the edition, their problems are notes.
+        Reading { kind: ReadingKind::CrashLoops | ReadingKind::Alerts, notes, .. }
+            if !notes.is_empty() =>
+        {
+            "warning"
+        }
         _ => "ok",
     }
 }

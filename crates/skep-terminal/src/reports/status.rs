@@ -396,6 +396,15 @@ fn describe_fix(
         ReadingKind::ScheduledJob => format!(
             "read `skep service logs{option} SERVICE`, and run the job again with `skep service restart{option} SERVICE`"
         ),
+        ReadingKind::CrashLoops => {
+            format!(
+                "read `skep service logs{option} --tail 50 {}`",
+                text.split(',').next().unwrap_or_default()
+            )
+        }
+        ReadingKind::Alerts => {
+            format!("check the receiver and the table [alerts], and run `skep alert test{option}`")
+        }
         ReadingKind::InactiveNode => format!("run `skep node activate{option} {machine}`"),
         ReadingKind::Disk => {
             format!("free space with `skep image prune{option} --all --machine {machine}`")

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
 use skep_data::volumes::{Depth, Inventory};
 use skep_deploy::{
+    alerts::{WATCHER_SERVICE, Watchers},
     backups::{BACKUP_JOB, Report},
     node_program::list_needing_nodes,
 };
@@ -80,14 +81,24 @@ pub(super) async fn read_data(
     let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
     let mut unanswered: Vec<_> = unanswered.map(|node| node.name.clone()).collect();
     let mut of_proxy = Vec::new();
-    if inventory.services.iter().any(|service| is_entrance(&service.spec.name)) {
+    let proxy = async {
+        if !inventory.services.iter().any(|service| is_entrance(&service.spec.name)) {
+            return;
+        }
         let read =
             super::https::read_proxy(&access, &inventory.services, cluster.home().now(), cancel);
         match tokio::time::timeout(query_timeout(cluster.record()), read).await {
             Ok(Some(readings)) => of_proxy = readings,
             _ => unanswered.push("the proxy".into()),
         }
-    }
+    };
+    let watchers = async {
+        match inventory.services.iter().any(|service| service.spec.name == WATCHER_SERVICE) {
+            true => Watchers::ask(&access, cancel).await.map(Some),
+            false => Ok(None),
+        }
+    };
+    let watchers = tokio::join!(Box::pin(proxy), Box::pin(watchers)).1?;
     let backups = match inventory.services.iter().any(|service| service.spec.name == BACKUP_JOB) {
         true => Some(Report::read(manager, cancel).await?),
         false => None,
@@ -98,6 +109,7 @@ pub(super) async fn read_data(
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
             of_proxy,
+            Vec::from_iter(watchers.as_ref().map(super::alerts::judge_watchers)),
             Vec::from_iter(super::drift::judge_unchecked(&inventory.services)),
             Vec::from_iter(super::drift::judge_services(cluster, &inventory.services)),
         ]

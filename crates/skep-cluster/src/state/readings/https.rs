@@ -8,13 +8,11 @@ use skep_deploy::proxy::{
     request_health, request_routes,
 };
 use skep_model::{Reading, ReadingKind as Kind};
+use skep_node::judge::limits::choose_certificate_margin;
 use skep_service::{api::Service, routes::MONITORED_LABEL};
 use tokio_util::sync::CancellationToken;
 
-use super::{DAY, judge_certificate};
-
-/// Caddy renews a certificate when a third of its time is left.
-const MARGIN: i64 = 7 * DAY;
+use super::judge_certificate;
 
 /// Returns a reading for each of several entrances and for each certificate, and one for all routes. Returns `None` if the
 /// proxy does not answer.
@@ -78,7 +76,7 @@ fn judge_host(one: &HostCertificate, now: SystemTime) -> Reading {
             Kind::HttpsCertificate,
             &one.node,
             until,
-            if one.is_local { 0 } else { MARGIN },
+            choose_certificate_margin(one.is_local),
             now,
         ),
         None => {

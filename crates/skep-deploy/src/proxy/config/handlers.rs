@@ -1,19 +1,14 @@
 //! The routes of Caddy's configuration that lead to tasks.
 
 use serde_json::{Value, json};
+pub(in crate::proxy) use skep_node::judge::site::{
+    CHECK_ADDRESS, UPSTREAM_HEADER, format_upstream,
+};
 
 use crate::proxy::table::{Address, RouteTable, Translations, Upstreams};
 
 /// Without it, each new configuration closes all WebSockets. Caddy has it since 2.7.
 pub(in crate::proxy) const KEEPS_STREAMS: &str = "stream_close_delay";
-
-/// The server for skep's own requests, which only the proxy's container reaches. Its response is `status CODE` if a task
-/// has answered, and otherwise `error REASON`.
-pub(in crate::proxy) const CHECK_ADDRESS: &str = "127.0.0.1:2020";
-
-/// The header in which such a request names its service and port. A service is thus tested before it has a route, and
-/// another service with the same host name cannot answer for it.
-pub(in crate::proxy) const UPSTREAM_HEADER: &str = "Skep-Upstream";
 
 /// The keys of a route's first handler, `vars`, in which skep finds the route's choices again.
 const RULES_VARIABLE: &str = "skep-rules";
@@ -97,11 +92,6 @@ pub(super) fn to_redirect(location: &str) -> Value {
 
 fn to_report(body: &str) -> Value {
     json!({"routes": [{"handle": [{"handler": "static_response", "status_code": 200, "body": body}]}]})
-}
-
-/// Returns the address of the tasks of a service.
-pub(in crate::proxy) fn format_upstream(service: &str, port: u16) -> String {
-    format!("tasks.{service}.:{port}")
 }
 
 /// Returns the handler for visitors, which holds a request until a task accepts the connection. Swarm takes a task out of

@@ -3,12 +3,20 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use ipnet::IpNet;
+use skep_api::{Availability, Node, NodeState, Service};
 
-use crate::api::Node;
+/// Whether a node is eligible for tasks of the service: it is ready, not drained, and satisfies the
+/// constraints. A global service has a task on each eligible node.
+pub fn is_eligible(service: &Service, node: &Node) -> bool {
+    let constraints = &service.spec.task_template.placement.constraints;
+    node.state == NodeState::Ready
+        && node.availability == Availability::Active
+        && constraints.iter().filter_map(|text| Constraint::parse(text)).all(|one| one.is_met(node))
+}
 
 /// A parsed constraint.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Constraint<'a> {
+pub struct Constraint<'a> {
     key: &'a str,
     equal: bool,
     value: &'a str,
@@ -16,7 +24,7 @@ pub(super) struct Constraint<'a> {
 
 impl<'a> Constraint<'a> {
     /// Parses `KEY==VALUE` or `KEY!=VALUE`.
-    pub(super) fn parse(text: &'a str) -> Option<Self> {
+    pub fn parse(text: &'a str) -> Option<Self> {
         let (at, equal) = match (text.find("=="), text.find("!=")) {
             (Some(equal), Some(unequal)) if unequal < equal => (unequal, false),
             (Some(equal), _) => (equal, true),
@@ -27,7 +35,7 @@ impl<'a> Constraint<'a> {
     }
 
     /// The node's value for the constraint's key, if there is one.
-    pub(super) fn subject(&self, node: &Node) -> Option<String> {
+    pub fn subject(&self, node: &Node) -> Option<String> {
         self.looked_up(node).filter(|found| !found.is_empty())
     }
 
@@ -56,12 +64,12 @@ impl<'a> Constraint<'a> {
     }
 
     /// Whether the key exists: `node.labels.zone` does, `node.label.zone` does not.
-    pub(super) fn is_known(&self) -> bool {
+    pub fn is_known(&self) -> bool {
         self.looked_up(&Node::default()).is_some()
     }
 
     /// No node satisfies a constraint with an unknown key or an invalid address, even with `!=`.
-    pub(super) fn is_met(&self, node: &Node) -> bool {
+    pub fn is_met(&self, node: &Node) -> bool {
         let Some(has) = self.looked_up(node) else { return false };
         let same = match self.key.eq_ignore_ascii_case("node.ip") {
             true => self.is_address(&has),
@@ -84,7 +92,7 @@ impl<'a> Constraint<'a> {
 }
 
 /// A common name for each architecture: nodes report `x86_64`, images `amd64`.
-pub(super) fn normalize_architecture(name: &str) -> &str {
+pub fn normalize_architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

@@ -1,14 +1,10 @@
 //! Judges the last run of a job.
 
 use jiff::{SignedDuration, Timestamp};
-use skep_node::schedule::{is_in_progress, parse_claim};
+use skep_api::{Mode, Node, Service, Task, TaskState};
 
-use super::times::Schedule;
-use crate::{
-    api::{Mode, Node, Service, Task, TaskState},
-    job_labels::CLAIM_LABEL,
-    rollout::is_refused,
-};
+use super::rollout::is_refused;
+use crate::schedule::{CLAIM_LABEL, RULE_LABEL, Rule, is_in_progress, parse_claim};
 
 /// A run counts as missed if it has not started this long after its time.
 const START_MARGIN: SignedDuration = SignedDuration::from_mins(5);
@@ -63,9 +59,14 @@ impl JobOutcome {
     }
 }
 
+/// Returns the last time for which a run should have started by `now`.
+pub fn find_last_due(job: &Service, now: Timestamp) -> Option<Timestamp> {
+    let rule = Rule::parse(job.spec.labels.get(RULE_LABEL)?).ok()?;
+    rule.find_last_due(now.checked_sub(START_MARGIN).ok()?)
+}
+
 fn find_missed_time(job: &Service, last: Option<&Task>, now: Timestamp) -> Option<Timestamp> {
-    let due =
-        Schedule::of_service(&job.spec)?.find_last_due(now.checked_sub(START_MARGIN).ok()?)?;
+    let due = find_last_due(job, now)?;
     let served = match last {
         Some(task) => task.status.timestamp?.checked_add(CLOCK_MARGIN).ok()?,
         None => parse_claim(job.spec.labels.get(CLAIM_LABEL)?)?.max(job.created_at?),
@@ -85,8 +86,7 @@ mod tests {
 
     /// Judges an hourly job of 00:30. Each run has a time, a state and an error.
     fn judge_runs(runs: &[(&str, &str, &str)], node: &str, now: &str) -> JobOutcome {
-        let mut spec = json!({});
-        Schedule::parse("@hourly", None).unwrap().write_to(&mut spec);
+        let mut spec = json!({"Labels": {RULE_LABEL: "0 - - * * UTC0", CLAIM_LABEL: "0"}});
         spec["Mode"]["Replicated"]["Replicas"] = runs.len().min(1).into();
         let job = json!({"ID": "s", "CreatedAt": parse_time("00:30"), "Spec": spec});
         let tasks = Vec::from_iter(runs.iter().map(|(time, state, error)| {

@@ -17,11 +17,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::{
-    api::{Id, Mode, Node, NodeState, RestartCondition, Service, Task, TaskState, UpdateState},
-    job_labels::is_scheduled,
-    placement,
+use skep_api::{
+    Id, Mode, Node, NodeState, RestartCondition, Service, Task, TaskState, UpdateState,
 };
+
+use super::constraint::is_eligible;
+use crate::schedule::is_scheduled;
 
 /// The slot of a task: a replica's number, or a node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -32,7 +33,8 @@ pub enum Slot {
 
 impl Slot {
     /// The slot of a task.
-    pub(crate) fn of(service: &Service, task: &Task) -> Self {
+    #[doc(hidden)]
+    pub fn of(service: &Service, task: &Task) -> Self {
         match service.spec.mode {
             Mode::Global {} | Mode::GlobalJob {} => Slot::Node(task.node_id.clone()),
             Mode::Replicated { .. } | Mode::ReplicatedJob { .. } => Slot::Replica(task.slot),
@@ -60,7 +62,8 @@ pub enum RolloutState {
 pub struct Picture<'a> {
     /// The relevant task of each slot.
     pub slots: BTreeMap<Slot, &'a Task>,
-    /// As in [`Shortfall`](crate::converge::Shortfall::good).
+    /// The number of tasks that run the current specification on a responding node. Completed tasks count too if they are
+    /// not restarted; only they count for a job.
     pub good: u64,
     pub wanted: u64,
     pub verdict: RolloutState,
@@ -68,7 +71,8 @@ pub struct Picture<'a> {
 
 impl Picture<'_> {
     /// Slots whose task has ended and is not replaced, because of the restart policy.
-    pub(crate) fn exhausted<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s Task> {
+    #[doc(hidden)]
+    pub fn exhausted<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s Task> {
         let over = |task: &&Task| {
             task.status.state.is_over()
                 && task.desired_state > TaskState::Running
@@ -79,10 +83,8 @@ impl Picture<'_> {
 
     /// Completed tasks of a server, which are not replaced. A service counts as a server if it publishes a port, or while
     /// other tasks of it run. Other services may have done their work, as a migration does.
-    pub(crate) fn stopped_servers<'s>(
-        &'s self,
-        service: &'s Service,
-    ) -> impl Iterator<Item = &'s Task> {
+    #[doc(hidden)]
+    pub fn stopped_servers<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s Task> {
         let tasks = self.slots.values().copied();
         let is_server = !service.spec.mode.is_job()
             && (!service.ports().is_empty()
@@ -91,7 +93,8 @@ impl Picture<'_> {
     }
 
     /// Unplaced tasks, if no other task is stopping that could free resources.
-    pub(crate) fn without_a_node(&self) -> Vec<&Task> {
+    #[doc(hidden)]
+    pub fn without_a_node(&self) -> Vec<&Task> {
         let tasks = || self.slots.values().copied();
         let moves = |task: &Task| {
             let state = &task.status.state;
@@ -104,7 +107,8 @@ impl Picture<'_> {
     }
 
     /// Whether all remaining tasks wait for network addresses, which normally takes milliseconds.
-    pub(crate) fn is_without_addresses(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_without_addresses(&self) -> bool {
         let mut waiting =
             self.slots.values().filter(|task| task.status.state < TaskState::Running).peekable();
         waiting.peek().is_some() && waiting.all(|task| task.status.state == TaskState::New)
@@ -139,9 +143,7 @@ pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Pictur
         matches!(service.spec.mode, Mode::Global {})
             && task.desired_state > TaskState::Running
             && task.status.state.is_over()
-            && nodes
-                .iter()
-                .any(|node| node.id == task.node_id && !placement::is_eligible(service, node))
+            && nodes.iter().any(|node| node.id == task.node_id && !is_eligible(service, node))
     };
     // A migration stays done when its node is lost.
     let is_done = |task: &Task| {
@@ -216,16 +218,16 @@ fn is_good(service: &Service, task: &Task) -> bool {
 }
 
 /// Whether a task has completed and is not replaced.
-pub(crate) fn has_ended_well(service: &Service, task: &Task) -> bool {
+pub fn has_ended_well(service: &Service, task: &Task) -> bool {
     let condition = &service.spec.task_template.restart_policy.condition;
     let may_end = service.spec.mode.is_job() || *condition != RestartCondition::Any;
     may_end && task.status.state == TaskState::Complete
 }
 
 /// Whether a service is global, and no node is eligible.
-pub(crate) fn is_for_no_node(service: &Service, nodes: &[Node]) -> bool {
+pub fn is_for_no_node(service: &Service, nodes: &[Node]) -> bool {
     let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
-    is_global && !nodes.iter().any(|node| placement::is_eligible(service, node))
+    is_global && !nodes.iter().any(|node| is_eligible(service, node))
 }
 
 fn desired_count(service: &Service, slots: &BTreeMap<Slot, &Task>, nodes: &[Node]) -> u64 {
@@ -241,8 +243,7 @@ fn desired_count(service: &Service, slots: &BTreeMap<Slot, &Task>, nodes: &[Node
                 task.desired_state <= TaskState::Running || task.status.state != TaskState::Shutdown
             };
             let there = slots.values().filter(live).count();
-            let eligible =
-                || nodes.iter().filter(|node| placement::is_eligible(service, node)).count();
+            let eligible = || nodes.iter().filter(|node| is_eligible(service, node)).count();
             u64::try_from(if slots.is_empty() { eligible() } else { there }).unwrap_or(u64::MAX)
         }
     }

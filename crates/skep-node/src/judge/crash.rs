@@ -1,0 +1,82 @@
+//! Finds a replica that fails again and again. Between two failures, such a service has all its tasks.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use jiff::{SignedDuration, Timestamp};
+use skep_api::{RestartCondition, Service, Task, TaskState};
+
+use super::rollout::Slot;
+use crate::schedule::is_scheduled;
+
+/// Three failures of one replica within this time are a loop.
+const WINDOW: SignedDuration = SignedDuration::from_mins(30);
+
+/// A loop lasts at least this long after its last failure. A task that exits with 0 only counts if the three exits fit
+/// into this time, because some workers end on purpose after a number of jobs.
+const MIN_QUIET: SignedDuration = SignedDuration::from_mins(1);
+
+/// Returns the last failed task of a replica that is in a crash loop. `tasks` are those of the current specification.
+pub fn find_crash_loop<'t>(
+    service: &Service,
+    tasks: &'t [Task],
+    now: Timestamp,
+) -> Option<&'t Task> {
+    if is_scheduled(&service.spec) || service.spec.mode.is_job() {
+        return None;
+    }
+    let restarts_all = service.spec.task_template.restart_policy.condition == RestartCondition::Any;
+    let mut slots = BTreeMap::<Slot, Vec<(Timestamp, &Task)>>::new();
+    for task in tasks {
+        let has_ended = match task.status.state {
+            TaskState::Failed | TaskState::Rejected => true,
+            TaskState::Complete => restarts_all,
+            _ => false,
+        };
+        if let Some(time) = task.status.timestamp.filter(|_| has_ended) {
+            slots.entry(Slot::of(service, task)).or_default().push((time, task));
+        }
+    }
+    slots.into_values().find_map(|mut ended| {
+        ended.sort_by_key(|(time, _)| Reverse(*time));
+        let [(last, task), (second, _), (first, _), ..] = ended[..] else { return None };
+        let window = if task.status.state == TaskState::Complete { MIN_QUIET } else { WINDOW };
+        // The loop is over when the replica has outlived two of its periods.
+        let period = last.duration_since(second).min(second.duration_since(first));
+        let is_recent = now.duration_since(last) < MIN_QUIET.max(period * 2);
+        (last.duration_since(first) <= window && is_recent).then_some(task)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Judges the tasks of one slot that have ended at `seconds`.
+    fn is_loop(state: &str, seconds: &[i64], now: i64) -> bool {
+        let time = |second| Timestamp::from_second(second).unwrap();
+        let tasks = Vec::from_iter(seconds.iter().map(|second| {
+            let status = json!({"State": state, "Timestamp": time(*second)});
+            serde_json::from_value(json!({"Slot": 1, "Status": status})).unwrap()
+        }));
+        find_crash_loop(&Service::default(), &tasks, time(now)).is_some()
+    }
+
+    #[test]
+    fn three_failures_are_a_loop_until_the_replica_outlives_them() {
+        assert!(!is_loop("failed", &[0, 6], 7));
+        assert!(is_loop("failed", &[0, 6, 12], 71));
+        assert!(!is_loop("failed", &[0, 6, 12], 72));
+        assert!(is_loop("rejected", &[600, 0, 300], 1199), "it crashes every five minutes");
+        assert!(!is_loop("failed", &[0, 1200, 1206], 1266), "an old failure does not prolong it");
+        assert!(!is_loop("failed", &[0, 3600, 7200], 7201));
+    }
+
+    #[test]
+    fn only_quick_exits_with_0_are_a_loop() {
+        assert!(is_loop("complete", &[0, 6, 12], 13));
+        assert!(!is_loop("complete", &[0, 120, 240], 241));
+        assert!(!is_loop("shutdown", &[0, 6, 12], 13));
+    }
+}
