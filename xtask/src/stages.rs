@@ -226,7 +226,7 @@ async fn run_unit(work: &Work, selection: &Selection, done: &mut Done) -> Result
 async fn run_fuzz(work: &Work, done: &mut Done) -> Result<()> {
     done.is_repetition = true;
     let begun = Instant::now();
-    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects|any_schedule|any_address_is_read|any_bytes_are_a_response|any_answer_only|any_rules/)";
+    let tests = "test(/no_file_is_too_much|a_plan_leads|dotenv::tests::any_|any_version|any_log|any_objects|any_schedule|any_address_is_read|any_bytes_are_a_response|any_answer_only|any_rules|any_text/)";
     while begun.elapsed() < MINUTE {
         let program =
             nextest::run(work, &ALL_TESTS)?.args(["-E", tests]).env("PROPTEST_CASES", "5000");

@@ -23,6 +23,8 @@ mod orders;
 mod preview;
 mod rate_limit;
 pub(crate) mod release;
+#[doc(hidden)]
+pub mod request_log;
 pub(crate) mod requests;
 mod rules;
 pub(crate) mod services;
@@ -80,6 +82,8 @@ pub struct Proxy {
     /// of the key `edition`.
     #[doc(hidden)]
     pub limits_retransmissions: bool,
+    /// Whether it logs requests. `None` keeps the setting of a running proxy, and a new one does not log.
+    pub logs_requests: Option<bool>,
 }
 
 impl Default for Proxy {
@@ -95,6 +99,7 @@ impl Default for Proxy {
             nodes: Vec::new(),
             accepts_proxy_protocol: false,
             limits_retransmissions: false,
+            logs_requests: None,
         }
     }
 }

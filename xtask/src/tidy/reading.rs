@@ -20,7 +20,7 @@ const BARE: [&str; 9] = [
 ];
 
 /// Exceptions, with the reason.
-const EXCEPTIONS: [(&str, &str, &str); 15] = [
+const EXCEPTIONS: [(&str, &str, &str); 16] = [
     ("crates/skep-read/", "", "the one place"),
     ("crates/skep-engine/src/fake.rs", "", "an engine of the tests, which ask it themselves"),
     ("crates/skep-machine/src/qemu/fake.rs", "", "a monitor of the tests, which ask it themselves"),
@@ -39,6 +39,7 @@ const EXCEPTIONS: [(&str, &str, &str); 15] = [
         "File::open(locate_mark",
         "skep's own file, to test its lock",
     ),
+    ("crates/skep-deploy/src/gzip.rs", ".take(limit", "a stream with a limit"),
     ("crates/skep-deploy/build.rs", "", "it reads skep's own source"),
     ("crates/skep-data/src/volumes/data.rs", "File::open(archive)", "streamed, and may be a pipe"),
     ("crates/skep-store/src/file.rs", "File::open(directory)", "a directory, to lock it"),

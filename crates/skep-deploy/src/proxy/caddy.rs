@@ -7,7 +7,7 @@ use skep_access::ClusterError;
 use skep_context::{Context, Polled, poll_for};
 use skep_service::routes::Entrance;
 
-use super::config::{Config, KEEPS_STREAMS};
+use super::config::{Config, KEEPS_STREAMS, LOG_DIRECTORY};
 use crate::tasks::TaskContainer;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,6 +39,10 @@ impl Caddy {
         self.config.as_ref().is_some_and(Config::has_routes)
     }
 
+    pub(super) fn logs_requests(&self) -> bool {
+        self.config.as_ref().is_some_and(Config::logs_requests)
+    }
+
     /// Returns whether it serves the same as `config`.
     pub(super) fn runs(&self, config: &Config) -> bool {
         self.config.as_ref().is_some_and(|running| running.is_same(config))
@@ -56,7 +60,12 @@ impl Caddy {
             context.events.warn("", "the proxy is older than Caddy 2.7, so a change of its routes closes all WebSockets");
             refusal = self.try_load(&config.clone().closing_streams(), ca, context).await?;
         }
-        let Some(reason) = refusal else { return Ok(()) };
+        let Some(reason) = refusal else {
+            if self.logs_requests() && !config.logs_requests() {
+                self.container.remove_files(&[LOG_DIRECTORY.into()], context.cancel).await?;
+            }
+            return Ok(());
+        };
         let problem =
             "the proxy has rejected its new configuration, and keeps the previous one".into();
         Err(ClusterError::Proxy { problem, reasons: vec![reason] })

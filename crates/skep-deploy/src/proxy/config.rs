@@ -1,6 +1,7 @@
 //! Caddy's configuration. Source: <https://caddyserver.com/docs/json/>.
 
 mod handlers;
+mod logging;
 mod port_80;
 
 use ipnet::IpNet;
@@ -12,7 +13,8 @@ use skep_service::routes::Route;
 use self::handlers::{parse_routes, to_check_server, to_redirect, to_routes};
 pub(super) use self::{
     handlers::{CHECK_ADDRESS, KEEPS_STREAMS, UPSTREAM_HEADER, format_upstream},
-    port_80::Role,
+    logging::LOG_DIRECTORY,
+    port_80::{HEALTH_PATH, Role},
 };
 use super::{
     Proxy, VOLUME,
@@ -87,6 +89,9 @@ impl Config {
             .with_safeguards(proxy, running)
             .keeping_certificates(running, others)
             .trusting(trusted, proxy)
+            .with_request_log(
+                proxy.logs_requests.unwrap_or(running.is_some_and(Self::logs_requests)),
+            )
     }
 
     /// Returns `None` for a configuration that skep has not written.
@@ -219,6 +224,7 @@ impl Config {
         ];
         places.into_iter().all(|place| self.0.pointer(place) == other.0.pointer(place))
             && self.read_role() == other.read_role()
+            && self.logs_requests() == other.logs_requests()
     }
 
     /// Returns whether it serves the same as `other`, in any release of Caddy.

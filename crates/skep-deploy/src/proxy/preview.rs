@@ -217,12 +217,19 @@ fn is_of_other_release(running: &Config, wanted: &Config) -> bool {
 
 fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
     let old = running.map(Config::list_routes).unwrap_or_default();
+    let mut changes = wanted.list_routes().list_changes(&old);
+    let Some(running) = running else { return changes };
+    match (running.logs_requests(), wanted.logs_requests()) {
+        (false, true) => changes.push("log requests".into()),
+        (true, false) => changes.push("stop logging requests, and delete their log".into()),
+        _ => {}
+    }
     // This also finds routes that another release has written differently.
-    let has_other_settings = running.is_some_and(|running| {
-        !wanted.clone().with_routes(&old, &running.list_translations()).is_same(running)
-    });
-    let settings = has_other_settings.then(|| "change the settings of the proxy".to_owned());
-    wanted.list_routes().list_changes(&old).into_iter().chain(settings).collect()
+    let settings = wanted.clone().with_request_log(running.logs_requests());
+    if !settings.with_routes(&old, &running.list_translations()).is_same(running) {
+        changes.push("change the settings of the proxy".into());
+    }
+    changes
 }
 
 #[cfg(test)]

@@ -110,6 +110,12 @@ impl RouteAnswer {
         format!("https://{}{}{}", self.host, self.path, entrance.unwrap_or_default())
     }
 
+    /// Returns the service of its route.
+    #[doc(hidden)]
+    pub fn service(&self) -> &str {
+        &self.route.service
+    }
+
     /// Returns the service, if it has answered with a server error.
     #[doc(hidden)]
     pub fn find_failing_service(&self) -> Option<&str> {

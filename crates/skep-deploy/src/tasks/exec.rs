@@ -15,7 +15,7 @@ use super::TaskContainer;
 const KEPT: usize = 2000;
 
 /// The number of bytes at the start of its standard output that are kept.
-const MAX_STDOUT: usize = 1 << 20;
+const MAX_STDOUT: usize = 32 << 20;
 
 /// The length of a frame's header. Its first byte is 1 for standard output, and its last four bytes are the length of the
 /// content. Source: Docker Engine API, `ContainerAttach`.

@@ -34,6 +34,9 @@ pub(crate) struct WrittenProxy {
     /// The nodes at which clients arrive. Default: one node, which skep chooses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) nodes: Option<Vec<String>>,
+    /// Whether the proxy logs requests. Default: true with `edition`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) log_requests: Option<bool>,
 }
 
 /// The PEM files of a certificate with its chain, and of its key.

@@ -40,7 +40,7 @@ pub(super) fn add_proxy(
     deployments: &mut Vec<Deployment>,
     local: Option<LocalPorts<'_>>,
 ) -> Result<(), ClusterError> {
-    let mut proxy = read_proxy(&keys.proxy.clone().unwrap_or_default(), locate, local.is_some())?;
+    let mut proxy = read_proxy(keys, locate, local.is_some())?;
     proxy.has_safeguards = keys.safe_deploy == Some(true);
     proxy.limits_retransmissions = keys.has_edition();
     if let Some(mut local) = local {
@@ -69,9 +69,8 @@ impl ClusterFile {
         published: &[Port],
         user: UserEnvironment<'_>,
     ) -> Result<Proxy, ClusterError> {
-        let written = self.document.proxy.clone().unwrap_or_default();
         let is_local = !self.document.driver.is_some_and(skep_machine::DriverKind::is_public);
-        let mut proxy = read_proxy(&written, &|path| self.locate_file(path, user), is_local)?;
+        let mut proxy = read_proxy(&self.document, &|path| self.locate_file(path, user), is_local)?;
         proxy.has_safeguards = self.deploys_safely() == Some(true);
         let https = published.iter().find(|port| port.machine == proxy.https_port);
         proxy.https_port = https.map_or(proxy.https_port, |port| port.host);
@@ -80,7 +79,7 @@ impl ClusterFile {
 }
 
 fn read_proxy(
-    written: &WrittenProxy,
+    keys: &Document,
     locate: &dyn Fn(&Path) -> PathBuf,
     is_local: bool,
 ) -> Result<Proxy, ClusterError> {
@@ -98,7 +97,9 @@ fn read_proxy(
             ))),
         }
     };
+    let written = &keys.proxy.clone().unwrap_or_default();
     let mut proxy = Proxy::default();
+    proxy.logs_requests = written.log_requests.or(keys.has_edition().then_some(true));
     proxy.image = written.image.clone().unwrap_or(proxy.image);
     for one in &written.certificates {
         proxy.certificates.push((read_certificate(&one.certificate)?, read(&one.key)?.into()));

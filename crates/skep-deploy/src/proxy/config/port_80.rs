@@ -5,7 +5,7 @@ use skep_service::routes::Entrance;
 
 use super::{Config, format_upstream, handlers::to_response, set_key};
 
-const HEALTH_PATH: &str = "/.skep/health";
+pub(in crate::proxy) const HEALTH_PATH: &str = "/.skep/health";
 
 const CHALLENGE_PATHS: &str = "/.well-known/acme-challenge/*";
 
