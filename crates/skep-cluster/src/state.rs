@@ -2,6 +2,8 @@
 //! [`ClusterSpec`] gives in the same form.
 
 pub mod readings;
+#[doc(hidden)]
+pub mod usage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

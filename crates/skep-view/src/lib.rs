@@ -47,6 +47,8 @@ pub mod probe;
 pub mod sample;
 mod slots;
 pub mod svg;
+#[doc(hidden)]
+pub mod usage;
 
 pub use change::{Change, ChangeError};
 pub use crash::CrashLoop;

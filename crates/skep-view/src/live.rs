@@ -33,6 +33,7 @@ use crate::{
     CrashLoop, News, Picture, Slots,
     crash::{SwarmClock, crash_loops},
     details::ServiceDetails,
+    usage::Usage,
 };
 
 /// Poll interval while tasks or updates are in progress.
@@ -123,6 +124,7 @@ impl Seen {
 pub struct Live {
     seen: Arc<watch::Sender<Arc<Seen>>>,
     readings: Arc<watch::Sender<Vec<Reading>>>,
+    usage: Arc<watch::Sender<Arc<Usage>>>,
 }
 
 impl Live {
@@ -135,6 +137,12 @@ impl Live {
     /// The latest readings.
     pub fn readings(&self) -> Vec<Reading> {
         self.readings.borrow().clone()
+    }
+
+    /// The latest sample of the nodes' engines. The caller replaces it, and views subscribe to it.
+    #[doc(hidden)]
+    pub fn usage(&self) -> &watch::Sender<Arc<Usage>> {
+        &self.usage
     }
 
     /// The latest state.

@@ -1,5 +1,7 @@
 //! Metrics in the text format of OpenMetrics 1.0, for Prometheus.
 
+mod usage;
+
 use std::{collections::BTreeMap, sync::atomic::AtomicU64};
 
 use prometheus_client::{
@@ -9,7 +11,7 @@ use prometheus_client::{
 };
 use skep_model::Reading;
 
-use crate::{Phase, Picture, probe::Counts};
+use crate::{Phase, Picture, probe::Counts, usage::Usage};
 
 /// The `Content-Type` of the text.
 pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -45,7 +47,19 @@ pub fn text(picture: &Picture, extra: &ExtraMetrics) -> String {
 
 /// As [`text`], with two gauges for each reading.
 pub fn text_with_readings(picture: &Picture, extra: &ExtraMetrics, readings: &[Reading]) -> String {
+    text_with_usage(picture, extra, readings, &Usage::default())
+}
+
+/// As [`text_with_readings`], with the known figures of `usage`.
+#[doc(hidden)]
+pub fn text_with_usage(
+    picture: &Picture,
+    extra: &ExtraMetrics,
+    readings: &[Reading],
+    usage: &Usage,
+) -> String {
     let mut registry = Registry::with_prefix("skep");
+    usage::register(usage, &mut registry);
     if !readings.is_empty() {
         let labels = |one: &Reading| {
             vec![("check", one.kind.as_str().into()), ("machine", one.machine.clone())]

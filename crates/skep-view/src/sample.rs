@@ -6,7 +6,10 @@
 use serde_json::{Value, json};
 use skep_api::{Node, Service, Task};
 
-use crate::Picture;
+use crate::{
+    Picture,
+    usage::{Disk, Load, Measurements, RouteUsage, Usage},
+};
 
 /// A manager's lists.
 #[derive(Debug, Clone, Default)]
@@ -133,4 +136,52 @@ pub fn large() -> Lists {
 
 fn rank_of(name: &str) -> &'static str {
     if name == "manager1" { "leader" } else { "" }
+}
+
+/// A busy service that has restarted twice, one with a task on a silent node, and one without tasks.
+#[doc(hidden)]
+pub fn usage() -> Usage {
+    let nodes =
+        vec![node("manager1", "leader", "active", "ready"), node("worker1", "", "active", "ready")];
+    let services = [("api", 1), ("web", 2), ("idle", 0)]
+        .map(|(name, count)| service(name, NEW, Some(count), ""));
+    let mut lists = Lists { nodes, services: services.into(), tasks: Vec::new() };
+    lists.task(("api", 1), "manager1", OLD, ("failed", "shutdown"));
+    lists.task(("api", 1), "manager1", NEW, ("failed", "shutdown"));
+    lists.task(("api", 1), "manager1", NEW, ("complete", "shutdown"));
+    lists.task(("api", 1), "manager1", NEW, ("running", "running"));
+    lists.task(("web", 1), "manager1", NEW, ("running", "running"));
+    lists.task(("web", 2), "worker1", NEW, ("running", "running"));
+    lists.tasks[3].spec.resources =
+        json!({"Limits": {"NanoCPUs": 1_000_000_000, "MemoryBytes": 128 << 20}});
+    for task in &mut lists.tasks {
+        task.status.container_status = Some(from_json(json!({"ContainerID": task.id})));
+    }
+    let running = [("t3", 97.0, 100), ("t4", 0.5, 20), ("not a task", 1.0, 10)].map(
+        |(id, cpu, mebibytes)| {
+            (
+                id.into(),
+                Load {
+                    cpu_percent: Some(cpu),
+                    memory_bytes: Some(mebibytes << 20),
+                    ..Load::default()
+                },
+            )
+        },
+    );
+    let manager = lists.nodes[0].id.clone();
+    let measured = Measurements {
+        containers: [(manager.clone(), running.into())].into(),
+        disks: [(manager, Disk { used_bytes: 9 << 30, size_bytes: 40 << 30 })].into(),
+    };
+    let mut usage = Usage::of(&lists.nodes, &lists.services, &lists.tasks, &measured);
+    usage.gaps.push("node worker1 does not respond".into());
+    usage.routes.push(RouteUsage {
+        name: "shop.example/api".into(),
+        service: "api".into(),
+        requests_per_second: 12.5,
+        errors_per_second: 0.5,
+        p95_seconds: Some(1.84),
+    });
+    usage
 }
