@@ -12,6 +12,7 @@ import { servicePage } from "./service.js";
 import { closeShell, shellPage } from "./shell.js";
 import { stackPage } from "./stack.js";
 import { swarmPage } from "./swarm.js";
+import { addSample } from "./usage.js";
 
 const place = (id) => document.getElementById(id);
 const PAGES = { "": swarmPage, service: servicePage, stack: stackPage, node: nodePage, logs: logPage, probe: probePage, report: reportPage, shell: shellPage, checks: checksPage };
@@ -107,6 +108,10 @@ function listen() {
     disconnected = "";
     draw();
   };
+  source.addEventListener("usage", ({ data }) => {
+    addSample(JSON.parse(data));
+    if (["", "service", "stack", "node"].includes(location.hash.split("/")[1] ?? "")) draw();
+  });
   source.onerror = () => {
     disconnected = source.readyState === EventSource.CLOSED
       ? "Session expired: open the latest address that `skep dashboard` printed."

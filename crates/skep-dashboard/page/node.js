@@ -6,6 +6,7 @@ import { age, h } from "./dom.js";
 import { REPORTS } from "./report.js";
 import { facts } from "./service.js";
 import { color, labels } from "./swarm.js";
+import { countRestarts, figure, taskFigure } from "./usage.js";
 
 export function nodePage(now, id) {
   const node = now.nodes.find((one) => one.id === id);
@@ -18,6 +19,7 @@ export function nodePage(now, id) {
       Address: node.address, Engine: node.engine, Platform: node.platform,
       CPUs: node.cpu_millis && `${node.cpu_millis / 1000}`,
       Memory: node.memory && `${(node.memory / 2 ** 30).toFixed(1)} GiB`,
+      "CPU in use": figure(id, "cpu"), "Memory in use": figure(id, "memory"), Disk: figure(id, "disk"), Restarts: countRestarts(id),
       Labels: Object.entries(node.labels).map(([name, value]) => `${name}=${value}`).join(", "),
     })),
     h("p", { class: "actions" },
@@ -27,10 +29,11 @@ export function nodePage(now, id) {
       node.availability !== "drain" && button("Drain", { do: "drain", node: id }, `Drain ${node.name}? Its tasks move to other nodes.`)),
     h("h2", null, "Tasks"),
     node.tasks.length === 0 ? h("p", { class: "quiet" }, "No tasks.") : h("table", { class: "services" },
-      h("thead", null, h("tr", null, ["Task", "State", "Image", "Actions"].map((name) => h("th", { scope: "col" }, name)))),
+      h("thead", null, h("tr", null, ["Task", "State", "CPU", "Memory", "Image", "Actions"].map((name) => h("th", { scope: "col" }, name)))),
       h("tbody", null, node.tasks.map((task) => h("tr", { "data-key": task.id },
         h("th", { scope: "row" }, h("a", { href: `#/service/${now.services[task.service].id}`, class: `service ${color(now.services[task.service])}` }, task.name)),
         h("td", null, `${task.state}, ${age(task.since)}`, task.error && h("p", { class: "error" }, task.error)),
+        ["cpu", "memory"].map((kind) => h("td", null, task.phase === "runs" && taskFigure(task.id, kind))),
         h("td", { class: "image" }, task.image, task.is_old && h("span", { class: "label" }, "old")),
         h("td", null, h("a", { href: `#/logs/${task.id}`, "aria-label": `Log of ${task.name}` }, "Logs"),
           about.programs && about.proof && task.phase === "runs" &&

@@ -4,6 +4,7 @@ import { about } from "./about.js";
 import { button } from "./changes.js";
 import { age, h } from "./dom.js";
 import { color, crashLink, ports, progress } from "./swarm.js";
+import { countRestarts, figure } from "./usage.js";
 
 /** The latest task history and details, valid until the swarm changes. */
 let latest = { now: null, id: "", slots: [], details: {} };
@@ -22,6 +23,7 @@ export async function servicePage(now, id) {
     h("h1", { class: `service ${color(row)}` }, row.name, row.update && h("span", { class: "label warn" }, row.update)),
     h("dl", { class: "facts" }, facts({
       Tasks: [progress(row), crashLink(now, row)], Image: row.image, Mode: row.mode, Ports: row.ports.length > 0 && ports(row),
+      CPU: figure(id, "cpu"), Memory: figure(id, "memory"), Restarts: countRestarts(id),
       Update: row.update && row.message,
       Health: health, Mounts: mounts?.join(", "), Secrets: secrets?.join(", "), Configs: configs?.join(", "),
     })),

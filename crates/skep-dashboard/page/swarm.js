@@ -1,7 +1,8 @@
 // Nodes with their tasks, services, and events.
 
 import { about } from "./about.js";
-import { age, bar, h } from "./dom.js";
+import { age, bar, count, h } from "./dom.js";
+import { countRestarts, figure, routes } from "./usage.js";
 
 /** Above this number, tasks are drawn as small squares. */
 const MANY = 240;
@@ -21,8 +22,10 @@ export function swarmPage(now) {
         h("ul", { class: "tasks" }, now.waiting.map((task) => box(task, now))),
         h("p", { class: "quiet" }, [...new Set(now.waiting.map((task) => task.error))].join(" ")))),
     h("div", { class: "below" },
-      h("section", { "aria-labelledby": "services" },
-        h("h2", { id: "services" }, "Services"), stacks(now), services(now)),
+      h("div", null,
+        h("section", { "aria-labelledby": "services" },
+          h("h2", { id: "services" }, "Services"), stacks(now), services(now)),
+        routes()),
       h("section", { "aria-labelledby": "news" },
         h("h2", { id: "news" }, "Events"), news(now))),
   ];
@@ -46,6 +49,8 @@ function column(node, now) {
     h("h3", null, h("a", { href: `#/node/${node.id}` }, node.name), " ", labels(node)),
     h("p", { class: "quiet address" }, h("span", null, node.address), " ",
       node.engine && h("span", null, `engine ${node.engine.split("+")[0]}`)),
+    h("dl", { class: "figures" }, Object.entries({ CPU: "cpu", Memory: "memory", Disk: "disk" }).map(([name, kind]) =>
+      h("div", null, h("dt", null, name), h("dd", null, figure(node.id, kind))))),
     node.tasks.length > 0
       ? h("ul", { class: "tasks", "aria-label": `Tasks on ${node.name}` }, node.tasks.map((task) => box(task, now)))
       : h("p", { class: "quiet empty" }, "no tasks"));
@@ -80,13 +85,17 @@ export function services(now, is_shown = () => true) {
     return h("p", { class: "quiet" }, "No services yet. Create one with ", h("code", null, "skep service create"), ".");
   }
   return h("table", { class: "services" },
-    h("thead", null, h("tr", null, ["Service", "Tasks", "Image", "Ports"].map((name) => h("th", { scope: "col" }, name)))),
+    h("thead", null, h("tr", null, ["Service", "Tasks", "CPU", "Memory", "Image", "Ports"].map((name) => h("th", { scope: "col" }, name)))),
     h("tbody", null, now.services.map((row) => is_shown(row) && h("tr", { class: crash(now, row) && "failing", "data-key": row.id, "data-service": row.name },
       h("th", { scope: "row" }, h("a", { href: `#/service/${row.id}`, class: `service ${color(row)}` }, row.name)),
-      h("td", { class: "progress" }, progress(row), crashLink(now, row)),
+      h("td", { class: "progress" }, progress(row), crashLink(now, row), restarts(row)),
+      h("td", null, figure(row.id, "cpu")),
+      h("td", null, figure(row.id, "memory")),
       h("td", { class: "image" }, row.image, row.update && h("span", { class: "label warn" }, row.update)),
       h("td", { class: "quiet ports" }, ports(row))))));
 }
+
+const restarts = ({ id }) => countRestarts(id) > 0 && h("span", { class: "quiet" }, count(countRestarts(id), "restart"));
 
 const crash = (now, row) => now.crash_loops.find((one) => one.service === row.id);
 

@@ -60,18 +60,35 @@ struct LiveState<'a> {
     news: Vec<&'a News>,
 }
 
-/// Streams the swarm's state after each change.
+/// Streams the swarm's state after each change, and each sample of its usage as an event `usage`.
 pub(crate) async fn stream_state(
     Extract(state): SharedState,
 ) -> Sse<impl Stream<Item = Result<Event, Infallible>>> {
     let mut changes = state.live.subscribe();
     changes.mark_changed();
-    let events = stream::unfold((changes, state), async |(mut changes, state)| {
-        // The stream ends with the server.
-        changes.changed().await.ok()?;
-        let seen = changes.borrow_and_update().clone();
-        Some((Ok(state_event(&seen, &state.live.readings())), (changes, state)))
-    });
+    let mut samples = state.live.usage().subscribe();
+    if !samples.borrow().nodes.is_empty() {
+        samples.mark_changed();
+    }
+    let events =
+        stream::unfold((changes, samples, state), async |(mut changes, mut samples, state)| {
+            // The stream ends with the server.
+            let event = tokio::select! {
+                biased;
+                changed = changes.changed() => {
+                    changed.ok()?;
+                    let seen = changes.borrow_and_update().clone();
+                    state_event(&seen, &state.live.readings())
+                }
+                changed = samples.changed() => {
+                    changed.ok()?;
+                    let usage = samples.borrow_and_update().clone();
+                    // Every value is valid JSON.
+                    Event::default().event("usage").json_data(&*usage).unwrap_or_default()
+                }
+            };
+            Some((Ok(event), (changes, samples, state)))
+        });
     Sse::new(events).keep_alive(KeepAlive::default())
 }
 
@@ -123,10 +140,11 @@ pub(crate) async fn get_metrics(Extract(state): SharedState) -> Response {
         let managers = &mut picture.to_mut().managers;
         (managers.reachable, managers.spare) = (0, 0);
     }
-    let text = numbers::text_with_readings(
+    let text = numbers::text_with_usage(
         &picture,
         &ExtraMetrics { counts, certificates },
         &state.live.readings(),
+        &state.live.usage().borrow().clone(),
     );
     ([(header::CONTENT_TYPE, numbers::CONTENT_TYPE)], text).into_response()
 }

@@ -6,7 +6,7 @@ use axum::{
 };
 
 /// Path, content type and content.
-const FILES: [(&str, &str, &str); 17] = [
+const FILES: [(&str, &str, &str); 18] = [
     ("/", "text/html; charset=utf-8", include_str!("../page/index.html")),
     ("/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
@@ -19,6 +19,7 @@ const FILES: [(&str, &str, &str); 17] = [
     ("/node.js", SCRIPT, include_str!("../page/node.js")),
     ("/logs.js", SCRIPT, include_str!("../page/logs.js")),
     ("/probe.js", SCRIPT, include_str!("../page/probe.js")),
+    ("/usage.js", SCRIPT, include_str!("../page/usage.js")),
     ("/about.js", SCRIPT, include_str!("../page/about.js")),
     ("/stack.js", SCRIPT, include_str!("../page/stack.js")),
     ("/report.js", SCRIPT, include_str!("../page/report.js")),

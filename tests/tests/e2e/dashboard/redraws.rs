@@ -14,7 +14,7 @@ const START_REPLAY: &str = "return new Promise((resolve) => {
     live.onmessage = ({ data }) => {
         if (JSON.parse(data).crash_loops.length === 0) return;
         live.close();
-        window.replay = { close() {} };
+        window.replay = { close() {}, addEventListener() {} };
         window.EventSource = function () { return replay; };
         dispatchEvent(new Event('online'));
         resolve(JSON.parse(data));
