@@ -18,6 +18,7 @@ mod os;
 pub mod recovery;
 pub mod registry;
 pub(crate) mod repeated;
+pub mod requests;
 pub mod service;
 pub mod snapshot;
 pub mod stack;
@@ -212,6 +213,13 @@ pub enum Command<V: Verbs = Eager> {
     Upgrade(upgrade::UpgradeArgs),
     /// Show the status of the cluster
     Status(view::Status),
+    /// Show processor, memory, disks and response times
+    ///
+    /// The view is live on a terminal. In a pipe, or with --format, it is one sample.
+    Top(view::Top),
+    /// Search or follow the requests at the HTTPS proxy
+    #[command(after_help = "Example: skep requests --status 5xx --since 1h")]
+    Requests(requests::Requests),
     /// Monitor the swarm in the terminal
     Ui,
     /// Monitor the swarm in a browser

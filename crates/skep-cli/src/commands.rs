@@ -26,6 +26,7 @@ mod objects;
 mod os;
 mod registry;
 mod replacement;
+mod requests;
 mod service;
 mod snapshot;
 mod stack;
@@ -34,6 +35,7 @@ mod status;
 mod support;
 mod swarm;
 mod team;
+mod top;
 mod ui;
 mod upgrade;
 mod version;
@@ -88,6 +90,8 @@ async fn dispatch(context: &Context, command: Command) -> Result<(), Failure> {
         }
         Command::Status(args) => status::run(context, args).await,
         Command::Upgrade(args) => Box::pin(upgrade::run(context, &args)).await,
+        Command::Top(args) => Box::pin(top::run(context, &args)).await,
+        Command::Requests(args) => Box::pin(requests::run(context, &args)).await,
         Command::Ui => ui::run(context).await,
         Command::Dashboard(args) => dashboard::run(context, &args).await,
         Command::Ls(listing) => clusters::ls(context, listing).await,

@@ -15,12 +15,18 @@ pub mod node_ls;
 pub mod node_pretty;
 pub mod object_pretty;
 pub mod objects_ls;
+#[cfg(feature = "cluster")]
+#[doc(hidden)]
+pub mod requests;
 pub mod service_ls;
 pub mod service_pretty;
 pub mod stack_ls;
 pub mod stack_plan;
 pub mod task_ps;
 mod units;
+#[cfg(feature = "ui")]
+#[doc(hidden)]
+pub mod usage;
 pub mod version;
 
 pub use docker_json::docker_json;

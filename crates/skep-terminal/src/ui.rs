@@ -2,15 +2,18 @@
 //!
 //! The program keeps a [`Live`] picture up to date, switches its terminal to raw mode, and runs a [`Session`] on it.
 
+mod key_reader;
 mod keys;
 mod picture;
+#[doc(hidden)]
+pub mod top;
 
-use std::{sync::Arc, thread, time::Duration};
+use std::sync::Arc;
 
 use ratatui::{
     Terminal,
     backend::Backend,
-    crossterm::event::{self, Event, KeyEvent, KeyEventKind},
+    crossterm::event::{Event, KeyEvent, KeyEventKind},
 };
 use skep_cluster::{
     Cluster, ClusterError,
@@ -21,10 +24,11 @@ use skep_model::Events;
 use skep_view::{
     Change, Live, Seen,
     logs::{self, LogLine},
+    usage::Usage,
 };
 use tokio::{
     sync::{
-        mpsc::{self, Receiver, UnboundedReceiver, unbounded_channel},
+        mpsc::{self, Receiver},
         watch,
     },
     task::JoinHandle,
@@ -33,13 +37,11 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::keys::Target;
 use self::{
+    key_reader::KeyReader,
     keys::{Action, handle_key, keep_selection},
     picture::{Log, View, draw},
 };
 use crate::DescribeError;
-
-/// Poll interval of the thread that reads keys, so that it notices the end of the view.
-const KEY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Buffer size of a log, in lines.
 const MAX_LOG_LINES: usize = 1000;
@@ -70,6 +72,7 @@ struct ChangeEnd {
 pub struct Session {
     view: View,
     updates: watch::Receiver<Arc<Seen>>,
+    samples: watch::Receiver<Arc<Usage>>,
     /// The state of the swarm on the screen.
     seen: Arc<Seen>,
     /// The change that needs a confirmation.
@@ -90,6 +93,7 @@ impl Session {
         Self {
             view: View { title, is_monochrome: !colors, ..View::default() },
             updates: live.subscribe(),
+            samples: live.usage().subscribe(),
             seen: live.now(),
             proposed: None,
             warned: None,
@@ -146,6 +150,7 @@ impl Session {
                     None => return Ok(SessionEnd::Quit),
                 },
                 _ = self.updates.changed() => {}
+                _ = self.samples.changed() => {}
                 end = wait_for_change(&mut self.running, self.describe_error) => self.show_end(end),
                 line = next_line(&mut self.log) => self.append_log_line(line),
             }
@@ -168,6 +173,7 @@ impl Session {
         keep_selection(&before.picture, &self.seen.picture, &mut self.view);
         self.view.news = self.seen.news.iter().map(|news| news.text.clone()).collect();
         self.view.crash_loops.clone_from(&self.seen.crash_loops);
+        self.view.usage = self.samples.borrow_and_update().clone();
     }
 
     fn apply_key(&mut self, key: KeyEvent, cancel: &CancellationToken) -> Option<SessionEnd> {
@@ -242,39 +248,6 @@ impl Session {
             let old = log.lines.len().saturating_sub(MAX_LOG_LINES);
             log.lines.drain(..old);
         }
-    }
-}
-
-/// Reads terminal events in a thread, because `crossterm` blocks.
-struct KeyReader {
-    events: UnboundedReceiver<Event>,
-    thread: thread::JoinHandle<()>,
-}
-
-impl KeyReader {
-    fn start() -> Self {
-        let (to, events) = unbounded_channel();
-        let thread = thread::spawn(move || {
-            while !to.is_closed() {
-                let event = match event::poll(KEY_POLL_INTERVAL) {
-                    Ok(false) => continue,
-                    Ok(true) => event::read(),
-                    Err(error) => Err(error),
-                };
-                // The terminal was closed.
-                let Ok(event) = event else { return };
-                if to.send(event).is_err() {
-                    return;
-                }
-            }
-        });
-        Self { events, thread }
-    }
-
-    /// Stops reading, so that another program can use the terminal.
-    async fn stop(self) {
-        drop(self.events);
-        let _ = tokio::task::spawn_blocking(|| self.thread.join()).await;
     }
 }
 

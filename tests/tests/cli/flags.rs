@@ -80,7 +80,8 @@ fn every_command_that_waits_has_a_timeout() {
     // These nouns, verbs and commands only read, send single requests, or run until the user ends them.
     let exempt = "file, secret, config, network, ls, ps, inspect, status, logs, env, ssh, version, versions, plan, ui, \
         use, doctor, support, shell-init, completions, man, machine ip, machine url, machine mount, machine scp, \
-        cert verify, service exec, service forward, service rm, stack services, stack history, os rm";
+        cert verify, service exec, service forward, service rm, stack services, stack history, os rm, \
+        top, requests, alert";
     for (name, command) in list_commands() {
         let is_exempt =
             exempt.split(", ").any(|one| one == name || name.split(' ').any(|word| word == one));

@@ -5,29 +5,19 @@ use std::{ffi::OsString, fmt::Write as _};
 use clap::Command;
 
 /// The commands of `skep`, as its help lists them.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("Common commands", &["up", "status", "ssh", "env", "down"]),
     (
         "Cluster",
         &[
-            "plan",
-            "file",
-            "ls",
-            "use",
-            "start",
-            "stop",
-            "suspend",
-            "resume",
-            "snapshot",
-            "clone",
+            "plan", "file", "ls", "use", "start", "stop", "suspend", "resume", "snapshot", "clone",
             "upgrade",
-            "ui",
-            "dashboard",
         ],
     ),
+    ("Monitoring", &["top", "requests", "ui", "dashboard", "alert"]),
     ("Machines", &["machine", "logs", "os"]),
     ("Swarm", &["swarm", "node", "network", "secret", "config"]),
-    ("Services", &["service", "stack", "job", "volume", "backup", "alert"]),
+    ("Services", &["service", "stack", "job", "volume", "backup"]),
     ("Images and certificates", &["image", "registry", "cert"]),
     ("Setup", &["doctor", "support", "shell-init", "completions", "man", "version", "help"]),
 ];

@@ -237,7 +237,7 @@ pub struct LogOptions {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Tail(pub Option<u64>);
 
-fn parse_tail(text: &str) -> Result<Tail, String> {
+pub(super) fn parse_tail(text: &str) -> Result<Tail, String> {
     match text {
         "all" => Ok(Tail(None)),
         number => number

@@ -1,8 +1,10 @@
-//! `skep status` and `skep dashboard`.
+//! `skep status`, `skep top` and `skep dashboard`.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+
+use super::format::ListFormat;
 
 /// `skep status`
 #[derive(Debug, Clone, Copy, Default, Args)]
@@ -36,6 +38,36 @@ pub enum StatusFormat {
     Svg,
     /// Metrics for Prometheus
     Openmetrics,
+}
+
+/// `skep top`
+#[derive(Debug, Clone, Args)]
+pub struct Top {
+    /// Show only one table
+    #[arg(long, value_enum, value_name = "ROWS")]
+    pub by: Option<TopRows>,
+    /// Output format: table, json or a Go template
+    ///
+    /// A template is applied to each service, or to the rows of --by; 'table TEMPLATE' adds a header.
+    #[arg(long)]
+    pub format: Option<ListFormat>,
+}
+
+/// The rows of a table of `skep top`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum TopRows {
+    /// Services, with the sum of their tasks
+    #[value(alias = "services")]
+    Service,
+    /// Tasks
+    #[value(alias = "tasks")]
+    Task,
+    /// Nodes, with their disks
+    #[value(alias = "nodes")]
+    Node,
+    /// Routes of the HTTPS proxy
+    #[value(alias = "routes")]
+    Route,
 }
 
 /// `skep dashboard`

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use skep_cluster::{Cluster, file};
+use skep_cluster::{Cluster, file, state::usage::Monitor};
 use skep_dashboard::{Dashboard, Options, ProgramRequest, Programs, RemoteAccess, Report};
 use skep_read::limit;
 use skep_view::{Live, metrics::Lifetime, probe::NodePort};
@@ -25,6 +25,9 @@ use crate::{
 
 /// Interval for reading what only the machines know.
 const READING_INTERVAL: Duration = Duration::from_secs(120);
+
+/// The pause between samples of processors and memory. A dashboard can run for weeks.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(), Failure> {
     if args.deploy {
@@ -63,7 +66,9 @@ pub(super) async fn run(context: &Context, args: &view::Dashboard) -> Result<(),
     let kept = Box::pin(kept);
     let looked =
         Box::pin(context.cancel.run_until_cancelled(read_machines(context, &shown, &sender)));
-    let (served, (), _) = tokio::join!(served, kept, looked);
+    let mut monitor = Monitor::default();
+    let measured = live::keep_usage(context, &mut monitor, shown.usage(), SAMPLE_INTERVAL);
+    let (served, (), _, ()) = tokio::join!(served, kept, looked, measured);
     Ok(served?)
 }
 

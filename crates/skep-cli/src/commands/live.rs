@@ -1,13 +1,20 @@
-//! Common parts of the live views: finds a manager and reads certificates.
+//! Common parts of the live views: finds a manager, reads certificates, and measures the usage.
 
-use skep_cluster::state::readings::take_readings;
+use std::{sync::Arc, time::Duration};
+
+use skep_cluster::{
+    connect::nodes::SwarmAccess,
+    state::{readings::take_readings, usage::Monitor},
+};
 use skep_model::{Reading, ReadingKind};
 use skep_service::Services;
 use skep_view::{
     Manager, Picture,
     metrics::{self, ExtraMetrics, Lifetime},
     svg,
+    usage::Usage,
 };
+use tokio::sync::watch;
 
 use super::{hand_on, print_text};
 use crate::{
@@ -35,6 +42,23 @@ pub(super) async fn find_manager(context: &Context) -> Result<Manager, String> {
     let found = cluster.manager(&context.cancel).await;
     let (engine, machine) = found.map_err(|error| one_line(&error))?;
     Ok(Manager { engine, name: machine.name.to_string() })
+}
+
+/// Sends samples of the swarm until the command is canceled.
+pub(super) async fn keep_usage(
+    context: &Context,
+    monitor: &mut Monitor,
+    samples: &watch::Sender<Arc<Usage>>,
+    pause: Duration,
+) {
+    let connect = async || {
+        let manager = find_manager(context).await?.engine;
+        let cluster = context.own_cluster().map_err(|failure| failure.message.text)?;
+        SwarmAccess::connect(&manager, cluster.as_ref(), &context.cancel)
+            .await
+            .map_err(|error| one_line(&error))
+    };
+    context.cancel.run_until_cancelled(Box::pin(monitor.keep(samples, pause, connect))).await;
 }
 
 /// The remaining lifetimes of the machines' certificates.
@@ -68,10 +92,21 @@ pub(super) async fn print_picture(context: &Context, format: StatusFormat) -> Re
     let picture = Picture::of(&nodes, &all, &tasks);
     match format {
         StatusFormat::Openmetrics => {
-            let readings = read_cluster(context).await;
+            let usage = async {
+                Ok::<_, Failure>(
+                    Monitor::default().measure(&context.reach_nodes().await?, cancel).await?,
+                )
+            };
+            let (readings, usage) = tokio::join!(read_cluster(context), Box::pin(usage));
             let certificates = list_lifetimes(&readings);
             let extra = ExtraMetrics { certificates, ..ExtraMetrics::default() };
-            hand_on(&metrics::text_with_readings(&picture, &extra, &readings))
+            // The other metrics are valid without these figures.
+            hand_on(&metrics::text_with_usage(
+                &picture,
+                &extra,
+                &readings,
+                &usage.unwrap_or_default(),
+            ))
         }
         _ => print_text(&svg::document(&picture, &view_title(context)?)),
     }

@@ -5,10 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use skep_cluster::state::usage::Monitor;
 use skep_terminal::ui::{Session, SessionEnd, Target};
 use skep_view::{Live, Picture, Seen};
 
-use super::{dashboard::current_timestamp, live, service::exec::way_into};
+use super::{dashboard::current_timestamp, live, service::exec::way_into, top::SAMPLE_INTERVAL};
 use crate::{
     advice::format_reason,
     args::service::ExecArgs,
@@ -47,7 +48,9 @@ pub(super) async fn run(context: &Context) -> Result<(), Failure> {
         ratatui::try_restore()?;
         ended
     };
-    run_with_updates(Box::pin(watched), kept).await
+    let mut monitor = Monitor::default();
+    let measured = live::keep_usage(context, &mut monitor, shown.usage(), SAMPLE_INTERVAL);
+    run_with_updates(Box::pin(watched), async { _ = tokio::join!(kept, measured) }).await
 }
 
 /// Runs the view while `updates` refreshes its data. A signal ends both at once, but only the view

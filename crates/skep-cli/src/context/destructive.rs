@@ -131,6 +131,8 @@ pub(super) fn is_destructive(command: &Command) -> bool {
         | Command::Resume(_)
         | Command::Clone(_)
         | Command::Status(_)
+        | Command::Top(_)
+        | Command::Requests(_)
         | Command::Ui
         | Command::Ls(_)
         | Command::Use { .. }

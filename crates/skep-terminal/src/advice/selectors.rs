@@ -12,13 +12,14 @@ static TYPED: OnceLock<Selectors> = OnceLock::new();
 const ABOUT_NONE: [&str; 5] = ["use", "ls", "os", "doctor", "file"];
 
 /// Commands with subcommands.
-const GROUPS: [&str; 17] = [
-    "backup", "cert", "config", "file", "image", "job", "machine", "network", "node", "os",
-    "registry", "secret", "service", "snapshot", "stack", "swarm", "volume",
+const GROUPS: [&str; 18] = [
+    "alert", "backup", "cert", "config", "file", "image", "job", "machine", "network", "node",
+    "os", "registry", "secret", "service", "snapshot", "stack", "swarm", "volume",
 ];
 
 /// Commands that work through any manager's engine.
-const WITH_ENGINE: [&str; 6] = ["config", "network", "node", "secret", "service", "stack"];
+const WITH_ENGINE: [&str; 8] =
+    ["config", "network", "node", "requests", "secret", "service", "stack", "top"];
 
 /// The options of `up` that a cluster file does not conflict with.
 const BESIDE_FILE: [&str; 8] = [

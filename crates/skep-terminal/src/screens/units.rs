@@ -55,6 +55,26 @@ pub fn bytes_size(bytes: u64) -> String {
     format!("{text}{}", UNITS[unit])
 }
 
+/// A size with two or three digits, for columns that change: `9.5MiB`, `512MiB`.
+#[cfg(any(feature = "cluster", feature = "ui"))]
+pub(crate) fn short_size(bytes: u64) -> String {
+    let text = bytes_size(bytes);
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or_default());
+    let number: f64 = number.parse().unwrap_or_default();
+    let decimals = usize::from(number < 9.95 && unit != "B");
+    format!("{number:.decimals$}{unit}")
+}
+
+/// A response time: `0.4ms`, `35ms`, `1.25s`.
+#[cfg(any(feature = "cluster", feature = "ui"))]
+pub(super) fn short_duration(duration: std::time::Duration) -> String {
+    match duration.as_secs_f64() {
+        seconds if seconds < 0.01 => format!("{:.1}ms", seconds * 1000.0),
+        seconds if seconds < 1.0 => format!("{:.0}ms", seconds * 1000.0),
+        seconds => format!("{seconds:.2}s"),
+    }
+}
+
 /// Capitalizes the first letter only, as docker does for states and messages.
 pub(super) fn capitalize_first(word: &str) -> String {
     let mut letters = word.chars();

@@ -1,6 +1,6 @@
 //! Draws the swarm in a terminal: nodes with their tasks, services, and events.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
 
 use ratatui::{
     Frame,
@@ -10,9 +10,14 @@ use ratatui::{
     widgets::{Block, Clear, Paragraph},
 };
 
-use skep_view::{CrashLoop, NodeColumn, Phase, Picture, Rank, ServiceRow, TaskBox, logs::LogLine};
+use skep_view::{
+    CrashLoop, NodeColumn, Phase, Picture, Rank, ServiceRow, TaskBox, logs::LogLine, usage::Usage,
+};
 
-use crate::visible;
+use crate::{
+    screens::usage::{format_cpu, format_memory, summarize_node},
+    visible,
+};
 
 /// Minimum width of a node.
 const MIN_NODE_WIDTH: u16 = 18;
@@ -47,6 +52,7 @@ pub(super) struct View {
     pub(super) news: Vec<String>,
     /// Services whose tasks fail repeatedly.
     pub(super) crash_loops: Vec<CrashLoop>,
+    pub(super) usage: Arc<Usage>,
     /// A question, or the result of the last key.
     pub(super) message: String,
     pub(super) shows_help: bool,
@@ -167,16 +173,27 @@ fn draw_node(frame: &mut Frame<'_>, area: Rect, node: &NodeColumn, is_selected: 
     frame.render_widget(block, area);
     let is_shown = |task: &&TaskBox| !view.is_filtered || task.service == view.service;
     let tasks: Vec<&TaskBox> = node.tasks.iter().filter(is_shown).collect();
-    let room = usize::from(inner.height);
+    let measured = view.usage.nodes.iter().find(|one| one.id == node.id);
+    let figures = measured.map(|one| summarize_node(&one.load, one.disk)).unwrap_or_default();
+    let mut lines = wrap_figures(&figures, inner.width);
+    let room = usize::from(inner.height).saturating_sub(lines.len());
     let (shown, more) = match tasks.len() > room {
         true => (room.saturating_sub(1), tasks.len() + 1 - room),
         false => (tasks.len(), 0),
     };
-    let mut lines: Vec<Line<'_>> = tasks.iter().take(shown).map(|task| render_task(task)).collect();
+    lines.extend(tasks.iter().take(shown).map(|task| render_task(task)));
     if more > 0 {
         lines.push(Line::from(format!("and {more} more")).dim());
     }
     frame.render_widget(Paragraph::new(lines), inner);
+}
+
+/// Gives the disk a line of its own in a narrow node.
+fn wrap_figures(figures: &str, width: u16) -> Vec<Line<'_>> {
+    let end =
+        figures.find(" disk").filter(|_| figures.len() > width.into()).unwrap_or(figures.len());
+    let parts = [&figures[..end], figures[end..].trim_start()];
+    parts.into_iter().filter(|part| !part.is_empty()).map(|part| Line::from(part).dim()).collect()
 }
 
 /// A task: its sign is the state, its color the service; tasks of an old version are dim.
@@ -237,7 +254,18 @@ fn render_service<'a>(place: usize, row: &'a ServiceRow, view: &View) -> Line<'a
     let count = format!(" {:>3}/{:<3} ", row.running, row.wanted);
     let count =
         if row.running == row.wanted { Span::from(count) } else { Span::from(count).yellow() };
-    let mut line = Line::from(vec![name, count, Span::from(row.image.as_str())]);
+    let measured = view.usage.services.iter().find(|one| one.id == row.id);
+    let figures = measured
+        .map(|one| format!("{:<13} {:<22} ", format_cpu(&one.load), format_memory(&one.load)));
+    let mut line = Line::from(vec![
+        name,
+        count,
+        figures.unwrap_or_default().into(),
+        row.image.as_str().into(),
+    ]);
+    if let Some(one) = measured.filter(|one| one.restarts > 0) {
+        line.push_span(Span::from(format!("  restarts: {}", one.restarts)).yellow());
+    }
     if !row.update.is_empty() {
         line.push_span(Span::from(format!("  {}", row.update)).yellow());
     }

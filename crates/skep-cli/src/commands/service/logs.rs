@@ -125,7 +125,7 @@ fn check_result(
     }
 }
 
-fn read_since(context: &Context, text: &str) -> Result<String, Failure> {
+pub(in crate::commands) fn read_since(context: &Context, text: &str) -> Result<String, Failure> {
     let now = Timestamp::try_from(context.now())
         .map_err(|error| Failure::failed(format!("the clock is wrong: {error}")))?;
     since(text, now, &TimeZone::system())
