@@ -11,7 +11,9 @@ use crate::args::Cli;
 
 /// Names the commands for a verb that lacks its noun, as in `restart web` and `stop worker1`.
 pub(crate) fn name_nouns(error: &mut clap::Error, args: &[OsString]) {
-    let Some(verb) = args.get(1).and_then(|verb| verb.to_str()) else { return };
+    let root = Cli::command();
+    let words = skip_options(&root, args.get(1..).unwrap_or_default());
+    let Some(verb) = words.first().and_then(|verb| verb.to_str()) else { return };
     let lacks_noun = match (
         error.kind(),
         error.get(ContextKind::InvalidSubcommand),
@@ -19,14 +21,16 @@ pub(crate) fn name_nouns(error: &mut clap::Error, args: &[OsString]) {
     ) {
         (ErrorKind::InvalidSubcommand, Some(ContextValue::String(typed)), _) => typed == verb,
         (ErrorKind::UnknownArgument, _, Some(ContextValue::String(typed))) => {
-            !typed.starts_with('-') && args.get(2).is_some_and(|word| word == typed.as_str())
+            !typed.starts_with('-')
+                && skip_options(&root, &words[1..])
+                    .first()
+                    .is_some_and(|word| word == typed.as_str())
         }
         _ => false,
     };
     if !lacks_noun {
         return;
     }
-    let root = Cli::command();
     let nouns = root.get_subcommands().filter(|noun| noun.find_subcommand(verb).is_some());
     let commands = Vec::from_iter(nouns.map(|noun| format!("'skep {} {verb}'", noun.get_name())));
     if !commands.is_empty() {
@@ -34,6 +38,23 @@ pub(crate) fn name_nouns(error: &mut clap::Error, args: &[OsString]) {
         let tip = format!("did you mean {}?", commands.join(" or "));
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
+}
+
+/// Returns the words after the global options at their start.
+fn skip_options<'a>(root: &clap::Command, mut words: &'a [OsString]) -> &'a [OsString] {
+    while let Some(word) =
+        words.first().and_then(|word| word.to_str()).filter(|word| word.starts_with('-'))
+    {
+        // In `--name=prod` and `-nprod`, the word has its value.
+        let is_meant = |option: &clap::Arg| {
+            let long = option.get_long_and_visible_aliases().unwrap_or_default();
+            long.iter().any(|name| word == format!("--{name}"))
+                || option.get_short().is_some_and(|name| word == format!("-{name}"))
+        };
+        words =
+            words.get(1 + usize::from(root.get_arguments().any(is_meant))..).unwrap_or_default();
+    }
+    words
 }
 
 /// Removes suggestions that differ too much from the input.
@@ -76,6 +97,7 @@ mod tests {
         let words = format!("skep {line}");
         let mut error = Cli::command().try_get_matches_from(words.split(' ')).unwrap_err();
         keep_near(&mut error);
+        name_nouns(&mut error, &Vec::from_iter(words.split(' ').map(OsString::from)));
         let text = error.to_string();
         text.lines().filter(|line| line.contains("tip:")).collect()
     }
@@ -89,10 +111,14 @@ mod tests {
             ("service creat x", "'create'"),
             ("node drian", "'drain'"),
             ("up --wokers 3", "'--workers'"),
+            ("ps", "'skep service ps'"),
+            ("--name prod ps", "'skep service ps'"),
+            ("-nprod --color=never --cluster ps restart web", "'skep service restart'"),
+            ("-n prod stop --progress plain worker1", "'skep machine stop'"),
         ] {
             assert!(tips(line).contains(meant), "{line}: {}", tips(line));
         }
-        for line in ["deploy", "reboot", "container ls", "up --replicas 3", "machine reboot"] {
+        for line in ["reboot", "container ls", "up --replicas 3", "machine reboot"] {
             assert_eq!(tips(line), "", "{line}");
         }
     }

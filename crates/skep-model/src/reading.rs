@@ -136,6 +136,9 @@ pub struct Reading {
     /// The volumes that its problem is about.
     #[serde(skip)]
     pub volumes: Vec<String>,
+    /// The services that its problem is about.
+    #[serde(skip)]
+    pub services: Vec<String>,
     /// What the user should know, although it is not a problem.
     #[serde(skip)]
     pub notes: Vec<String>,
@@ -161,6 +164,7 @@ impl Reading {
             is_problem,
             is_symptom: false,
             volumes: Vec::new(),
+            services: Vec::new(),
             notes: Vec::new(),
             advice: None,
         }

@@ -71,6 +71,10 @@ pub const PROXY_SERVICE: &str = "skep-proxy_caddy";
 /// The stack of the scheduler.
 pub const SCHEDULER_STACK: &str = "skep-scheduler";
 
+/// The stacks that skep adds to those of a cluster file.
+pub const OWN_STACKS: [&str; 4] =
+    [PROXY_STACK, SCHEDULER_STACK, backup::BACKUP_STACK, alerts::ALERTS_STACK];
+
 /// Returns the cause in the engine's error for a task that binds [`NODE_DIRECTORY`].
 pub fn explain_task_error(error: &str) -> &str {
     match error.contains(NODE_DIRECTORY) {

@@ -83,6 +83,8 @@ pub use follow::TaskChange;
 pub use kind::Kind;
 pub use loss::{LossError, NodeLoss};
 pub use skep_api as api;
+#[doc(hidden)]
+pub use skep_node::OWN_STACKS;
 
 /// Operations on services, through one manager's engine.
 #[derive(Debug, Clone)]

@@ -81,6 +81,9 @@ pub struct ClusterSpec {
     /// The table `[network]` of a cluster file.
     #[doc(hidden)]
     pub network: NetworkKeys,
+    /// The stacks that a restore is about to bring, and to which `network` applies, too.
+    #[doc(hidden)]
+    pub later_stacks: Vec<String>,
     #[doc(hidden)]
     pub private_addresses: PrivateAddresses,
     #[doc(hidden)]

@@ -56,6 +56,8 @@ pub struct ClusterFile {
     pulls: bool,
     keyring: Option<Keyring>,
     host_cache: Option<hosts::HostCache>,
+    /// The stacks that [`without_stacks`](Self::without_stacks) has removed.
+    later_stacks: Vec<String>,
 }
 
 impl ClusterFile {
@@ -79,6 +81,7 @@ impl ClusterFile {
             pulls: false,
             keyring: None,
             host_cache: None,
+            later_stacks: Vec::new(),
         })
     }
 
@@ -296,6 +299,7 @@ impl ClusterFile {
         }
         Ok(ClusterSpec {
             protects: self.protects(),
+            later_stacks: self.later_stacks.clone(),
             network: file.network.unwrap_or_default().into(),
             private_addresses: list_addresses(&file.node).map_err(invalid)?,
             checkout: Some(checkout),

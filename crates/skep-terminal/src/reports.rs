@@ -9,6 +9,8 @@ mod guest_systems;
 pub mod images;
 pub mod lifecycle;
 pub mod mistaken;
+#[doc(hidden)]
+pub mod overview;
 pub mod quorum;
 #[doc(hidden)]
 pub mod replacement;

@@ -198,9 +198,10 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     let differs = !preview.plan.steps.is_empty() || !preview.additional.is_empty();
     if args.detailed_exitcode && !differs && !preview.is_empty() {
         let text = format!("some services of cluster {name} have not converged");
-        return Err(Failure::new(Exit::NotConverged, text).with_fix(
-            "`skep up` waits for them; `skep service update --force SERVICE` starts ended tasks again",
-        ));
+        let service = preview.unhealthy.first().map_or("SERVICE", |one| &one.service);
+        return Err(Failure::new(Exit::NotConverged, text).with_fix(format!(
+            "`skep up` waits for them; `skep service update --force {service}` starts ended tasks again"
+        )));
     }
     if args.detailed_exitcode && differs {
         let text = format!("cluster {name} differs from {}", found.file.path().display());

@@ -11,6 +11,7 @@ use skep_service::Services;
 use skep_terminal::{
     cluster::status::{render_brief_readings, render_readings, render_table, to_json},
     reports::{
+        overview::describe_swarm,
         services::warn_of_unhealthy,
         status::{explain_checks, explain_status, find_failed_nodes, list_recommendations},
     },
@@ -46,6 +47,14 @@ pub(super) async fn run(context: &Context, args: view::Status) -> Result<(), Fai
         _ => print_text(&render_table(&status))?,
     }
     if status.swarm.is_ok() && !status.are_alone() && !args.quiet {
+        if args.format == StatusFormat::Table && io::stdout().is_terminal() {
+            match Box::pin(describe_swarm(&cluster, &context.cancel)).await {
+                Ok(text) => print_text(&text)?,
+                Err(error) => context
+                    .events
+                    .warn("", format!("the services are unknown: {}", one_line(&error))),
+            }
+        }
         // The machines are already printed, so an unresponsive manager is not an error.
         if let Ok((engine, _)) = cluster.manager(&context.cancel).await {
             let _ = warn_of_unhealthy(context.session(), &Services::new(&engine)).await;

@@ -21,7 +21,7 @@ use skep_lifecycle::network::{
     state::{NetworkState, SwarmNetwork, Upcoming},
 };
 use skep_model::{Check, MachineName, Verdict};
-use skep_service::{api::PublishedPort, routes::PROXY_STACK};
+use skep_service::{OWN_STACKS, api::PublishedPort};
 use skep_spec::ClusterSpec;
 use tokio_util::sync::CancellationToken;
 
@@ -222,22 +222,23 @@ impl<'a> NetworkComparison<'a> {
         if self.is_swarm_unknown() {
             return self.current.clone();
         }
-        let proxy = BTreeSet::from([PROXY_STACK.to_owned()]);
+        let of_skep = BTreeSet::from(OWN_STACKS.map(String::from));
         let own = BTreeSet::from_iter(
             self.spec
                 .stacks
                 .iter()
                 .flatten()
                 .filter(|one| !one.services.is_empty())
-                .map(|one| one.stack.clone()),
+                .map(|one| one.stack.clone())
+                .chain(self.spec.later_stacks.iter().cloned()),
         );
         let all = BTreeSet::from_iter(self.state.services().iter().map(|one| one.stack.clone()));
-        let mut others = &(&all - &own) - &proxy;
+        let mut others = &(&all - &own) - &of_skep;
         // The rules of a removed cluster outlive its settings, and what they close must not become public.
         if !self.current.has_firewall() {
             others = &others - &self.state.list_closed_stacks();
         }
-        self.current.with_file(self.spec.network, &(&own - &proxy), &others)
+        self.current.with_file(self.spec.network, &(&own - &of_skep), &others)
     }
 
     fn check_hosts(&self, settings: &NetworkSettings, upcoming: &Upcoming) -> Vec<Check> {

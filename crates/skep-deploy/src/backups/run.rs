@@ -123,7 +123,7 @@ async fn start_and_follow(
         Ok(never) = Box::pin(show_log) => never,
     };
     // The task can end before its last lines arrive.
-    own_step.into_iter().for_each(Span::done);
+    own_step.filter(|_| !cancel.is_cancelled()).into_iter().for_each(Span::done);
     let judged = async {
         let task = ended?;
         let report = Report::read(client.engine(), cancel).await?;
@@ -140,7 +140,14 @@ async fn start_and_follow(
             Err(ClusterError::Backup { reasons: report.errors })
         }
     };
-    step.end_with(judged.await)
+    match judged.await {
+        Err(error) if error.is_cancelled() => {
+            drop(step);
+            events.warn("", "the backup continues in the cluster");
+            Err(error)
+        }
+        result => step.end_with(result),
+    }
 }
 
 fn fail_with(problem: &str, cause: &str) -> ClusterError {

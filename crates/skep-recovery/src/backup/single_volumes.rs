@@ -398,7 +398,14 @@ async fn find_index(
         one.find_source().map_or(one.name.into(), |node| format!("{node}:{}", one.name))
     });
     Err(ClusterError::request(match &Vec::from_iter(names)[..] {
-        [name] => format!("volume {name} not found in the selected backups"),
+        [name] => {
+            let saved = BTreeSet::from_iter(
+                selector.list_matches(&all)?.into_iter().flat_map(|one| &one.volumes),
+            );
+            let saved = Vec::from_iter(saved.into_iter().map(String::as_str)).join(", ");
+            let others = if saved.is_empty() { saved } else { format!(", which have {saved}") };
+            format!("volume {name} not found in the selected backups{others}")
+        }
         names => {
             format!("none of the selected backups has all of the volumes {}", names.join(", "))
         }

@@ -141,11 +141,11 @@ impl ServiceProgress {
     pub(super) fn verifying(&mut self, left: Duration) {
         let seconds = left.as_secs() + 1;
         let (span, said) = self.verify.get_or_insert_with(|| {
-            (self.events.step("", "verifying that the tasks are stable"), 0)
+            (self.events.step(&self.name, "verifying that the tasks are stable"), 0)
         });
         if *said != seconds {
             *said = seconds;
-            span.progress(format!("{} runs; {seconds} s more", self.name));
+            span.progress(format!("{seconds} s more"));
         }
     }
 

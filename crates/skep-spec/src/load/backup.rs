@@ -44,7 +44,7 @@ impl ClusterFile {
             ("TARGET_CA", table.ca.as_ref().map(read_bundle).transpose()?),
             ("AWS_ACCESS_KEY_ID", table.access_key_id.clone()),
             ("AWS_DEFAULT_REGION", table.region.clone()),
-            ("SSH_HOST_KEY", table.host_key.clone()),
+            ("SSH_HOST_KEY", table.host_key.as_deref().and_then(find_public_key).map(String::from)),
         ];
         let variables =
             Vec::from_iter(variables.into_iter().filter_map(|(name, value)| Some((name, value?))));
@@ -60,7 +60,7 @@ impl ClusterFile {
     #[doc(hidden)]
     #[must_use]
     pub fn without_stacks(mut self) -> Self {
-        self.document.stack.clear();
+        self.later_stacks.extend(std::mem::take(&mut self.document.stack).into_keys());
         self.document.images.clear();
         self.document.proxy = None;
         self.document.scheduler = None;
@@ -142,6 +142,8 @@ fn has_bucket(location: &str) -> bool {
         .is_some_and(|(host, path)| !host.is_empty() && !path.trim_matches('/').is_empty())
 }
 
+const FIND_HOST_KEY: &str = "`ssh-keyscan -t ed25519 HOST` prints it";
+
 /// Swarm would expand braces as a template, and a mount's options cannot have quotation marks.
 fn is_plain(text: &str) -> bool {
     !text.contains(|one: char| one.is_control() || "{}\"".contains(one))
@@ -166,19 +168,29 @@ fn check_target(table: &WrittenBackup) -> Result<(), String> {
         ("region", table.region.is_some()),
         ("ca", table.ca.is_some()),
     ] {
-        if is_set != needed.contains(&key) && !optional.contains(&key) {
-            return Err(format!(
-                "this kind of target {} `{key}`",
-                if is_set { "takes no" } else { "needs" }
-            ));
+        match (is_set, needed.contains(&key)) {
+            (false, true) if key == "host-key" => {
+                return Err(format!("this kind of target needs `{key}`; {FIND_HOST_KEY}"));
+            }
+            (false, true) => return Err(format!("this kind of target needs `{key}`")),
+            (true, false) if !optional.contains(&key) => {
+                return Err(format!("this kind of target takes no `{key}`"));
+            }
+            _ => {}
         }
     }
-    let is_public_key =
-        |text: &str| text.split(' ').nth(1).is_some_and(|data| data.starts_with("AAAA"));
-    match table.host_key.as_deref().is_none_or(is_public_key) {
+    match table.host_key.as_deref().is_none_or(|text| find_public_key(text).is_some()) {
         true => Ok(()),
-        false => Err("`host-key` must be a type and a key, as in \"ssh-ed25519 AAAA…\"".into()),
+        false => Err(format!(
+            "`host-key` must be a type and a key, as in \"ssh-ed25519 AAAA…\"; {FIND_HOST_KEY}"
+        )),
     }
+}
+
+/// Returns the type and the key, also from a line of `ssh-keyscan`, which begins with the host.
+fn find_public_key(text: &str) -> Option<&str> {
+    let is_key = |text: &&str| text.split(' ').nth(1).is_some_and(|data| data.starts_with("AAAA"));
+    [Some(text), text.split_once(' ').map(|(_, rest)| rest)].into_iter().flatten().find(is_key)
 }
 
 #[cfg(test)]
@@ -188,6 +200,13 @@ mod tests {
     use skep_deploy::backups::BACKUP_JOB;
 
     use super::*;
+
+    #[test]
+    fn a_host_key_can_be_a_line_of_ssh_keyscan() {
+        for text in ["ssh-ed25519 AAAAC3", "[a.example]:23 ssh-ed25519 AAAAC3"] {
+            assert_eq!(find_public_key(text), Some("ssh-ed25519 AAAAC3"));
+        }
+    }
 
     fn read_stack(keys: &str, password: &[u8]) -> Result<Deployment, ClusterError> {
         let directory = tempfile::tempdir().unwrap();

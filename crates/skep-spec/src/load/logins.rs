@@ -2,6 +2,7 @@
 
 use std::{
     fmt::Display,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -49,7 +50,14 @@ impl ClusterFile {
             }
             (false, _) => skep_read::bytes(&path, limit),
         };
-        bytes.map_err(unreadable(&path))
+        bytes.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => refuse(format!(
+                "cannot read {}, which [{table}] names: the file does not exist; copy it from a colleague, or share it \
+                 encrypted as the manual describes (secrets.md)",
+                path.display()
+            )),
+            _ => unreadable(&path)(error),
+        })
     }
 
     /// Returns the text without the white space around it, as restic reads a password file. Its lines end in LF, so that

@@ -252,7 +252,8 @@ pub(super) fn of_upgrade(error: &UpgradeError) -> String {
             "restore a snapshot or a backup from before its upgrade".into()
         }
         UpgradeError::Unfinished { .. } => {
-            "run the command again to keep waiting; `skep service ps SERVICE` shows why a task does not run".into()
+            "run the command again to keep waiting; `skep status` shows why a service lacks tasks"
+                .into()
         }
         UpgradeError::NotRestored { machine, .. } | UpgradeError::KeptNewer { machine, .. } => {
             format!(

@@ -25,6 +25,17 @@ pub(super) struct Step {
     pub(super) is_transient: bool,
 }
 
+impl Step {
+    /// Returns the detail as it follows the name. The step `starting` with the detail `starting on web2` has the word once.
+    pub(super) fn format_suffix(&self) -> String {
+        match self.detail.strip_prefix(&self.name) {
+            _ if self.detail.is_empty() => String::new(),
+            Some(rest) if rest.is_empty() || rest.starts_with(' ') => rest.into(),
+            _ => format!(": {}", self.detail),
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Ending {
     Done,

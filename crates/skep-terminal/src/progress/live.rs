@@ -172,7 +172,7 @@ impl Live {
         let mut line = LineBuilder::new(columns);
         line.push(self.spinner(now), |text| self.palette.cyan(text));
         line.push(&format!(" {took:>7}  {}", names.join(" › ")), str::to_owned);
-        line.push(&format_detail(&inner.detail, inner.percent), |text| self.palette.dim(text));
+        line.push(&format_detail(inner), |text| self.palette.dim(text));
         line.push(&self.format_estimate(inner), |text| self.palette.dim(text));
         Some(line.build())
     }
@@ -186,7 +186,7 @@ impl Live {
                 let took = format_elapsed(now.saturating_duration_since(step.started));
                 line.push(self.spinner(now), |text| self.palette.cyan(text));
                 line.push(&format!("{name}{took:>7}  "), str::to_owned);
-                let detail = format_detail(&step.detail, step.percent);
+                let detail = format_detail(step);
                 // The figures of a transfer matter more than the end of its name.
                 let reserved = step.percent.map_or(0, |_| detail.width());
                 let room = columns.saturating_sub(line.line.width + reserved);
@@ -294,12 +294,11 @@ fn name_width(machines: &[&Subject]) -> usize {
         .min(MAX_NAME_WIDTH)
 }
 
-fn format_detail(detail: &str, percent: Option<u64>) -> String {
-    match (detail, percent) {
-        ("", None) => String::new(),
-        ("", Some(percent)) => format!(": {percent} %"),
-        (detail, None) => format!(": {detail}"),
-        (detail, Some(percent)) => format!(": {detail} ({percent} %)"),
+fn format_detail(step: &Step) -> String {
+    match (step.format_suffix(), step.percent) {
+        (suffix, None) => suffix,
+        (suffix, Some(percent)) if suffix.is_empty() => format!(": {percent} %"),
+        (suffix, Some(percent)) => format!("{suffix} ({percent} %)"),
     }
 }
 

@@ -113,8 +113,7 @@ impl Plain {
 
 fn format_detail(subject: &str, step: &Step) -> String {
     let percent = step.percent.map(|percent| format!(" ({percent} %)")).unwrap_or_default();
-    let colon = if step.detail.is_empty() { "" } else { ": " };
-    format!("{}{}{colon}{}{percent}\n", format_prefix(subject), step.name, step.detail)
+    format!("{}{}{}{percent}\n", format_prefix(subject), step.name, step.format_suffix())
 }
 
 /// A warning's line, or nothing for another event.

@@ -61,11 +61,20 @@ pub fn format_summary(home: &Home, report: &Report) -> String {
     format!(
         "Swarm {} {did}: {managers} manager{}, {workers} worker{}.\nList nodes:         skep node \
          ls{option}\nConnect docker:     eval \"$(skep env{option} {manager})\"\nLog in:             \
-         skep machine ssh{option} {manager}\nDelete the cluster: skep down{option}",
+         skep machine ssh{option} {manager}\n{}",
         record.name,
         plural_suffix(managers),
         plural_suffix(workers),
+        suggest_next(record, &option),
     )
+}
+
+/// Returns the last hint for a new cluster. Existing hosts are meant to stay.
+pub(super) fn suggest_next(record: &ClusterRecord, option: &str) -> String {
+    match record.driver.adopts_hosts() {
+        true => format!("Watch the load:     skep top{option}"),
+        false => format!("Delete the cluster: skep down{option}"),
+    }
 }
 
 /// The confirmation of `down`; `None` without a cluster.

@@ -1,6 +1,9 @@
 //! Why services do not run as they should, and how to continue.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use serde_json::Value;
@@ -184,8 +187,29 @@ pub async fn warn_of_paused(session: Session<'_>, services: &Services) -> Result
     Ok(())
 }
 
-/// Says which services of a table have completed, because docker's `0/1` for a migration looks like a failure.
+/// Says which services of a table wait for their schedule, which docker shows as `0/0`.
+async fn note_scheduled(session: Session<'_>, services: &Services, rows: &[ServiceRow]) {
+    let stopped = Vec::from_iter(rows.iter().filter(|row| row.desired == 0).map(|row| &row.id));
+    if stopped.is_empty() {
+        return;
+    }
+    // The table is correct without the note.
+    let mut all = services.list(session.cancel).await.unwrap_or_default();
+    all.retain(|one| stopped.contains(&&one.id) && skep_service::schedule::is_scheduled(&one.spec));
+    let names = Vec::from_iter(BTreeSet::from_iter(all.iter().map(|one| one.spec.name.as_str())));
+    if !names.is_empty() {
+        let option = session.selecting_options();
+        session.console.say(&format!(
+            "Scheduled jobs show 0/0 between their runs: {}. See `skep job ls{option}`.",
+            names.join(", ")
+        ));
+    }
+}
+
+/// Says which services of a table have completed or are scheduled, because docker's `0/1` for a migration looks like a
+/// failure.
 pub async fn note_completed(session: Session<'_>, services: &Services, rows: &[ServiceRow]) {
+    note_scheduled(session, services, rows).await;
     let is_idle = |row: &&ServiceRow| {
         matches!(row.mode, Mode::Replicated { .. }) && row.running == 0 && row.desired > 0
     };

@@ -359,13 +359,14 @@ pub async fn list_recommendations(
 }
 
 fn describe_fix(
-    Reading { kind, machine, text, volumes, advice, .. }: &Reading,
+    Reading { kind, machine, text, volumes, services, advice, .. }: &Reading,
     option: &str,
 ) -> String {
     if let Some(advice) = advice {
         return crate::advice::format_advice(advice, crate::persona::Persona::Skep);
     }
     let volume = volumes.first().map_or("VOLUME", String::as_str);
+    let service = services.first().map_or("SERVICE", String::as_str);
     match kind {
         ReadingKind::NodeCertificate | ReadingKind::SwarmCa => {
             format!("renew it with `skep swarm ca{option} --rotate`")
@@ -380,8 +381,9 @@ fn describe_fix(
             format!("start {machine} if it is off; otherwise run `skep up{option}`")
         }
         ReadingKind::HttpsRoutes => format!(
-            "after a server error, read `skep service logs{option} SERVICE`; otherwise check that the service listens on \
-             0.0.0.0 at the `port` of `x-skep-https`, and run `skep up{option}`"
+            "`skep service ps{option} {service}` shows whether it runs, and `skep service logs{option} {service}` shows its \
+             errors; if it runs without errors, check that it listens on 0.0.0.0 at the `port` of `x-skep-https`, and run \
+             `skep up{option}`"
         ),
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()

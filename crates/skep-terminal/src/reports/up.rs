@@ -1,8 +1,12 @@
 //! What `skep up` says about the stacks of a cluster file: a line for each object that changes, instead of the steps.
 
 use std::{
+    collections::BTreeSet,
     path::Path,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use skep_cluster::{
@@ -12,11 +16,12 @@ use skep_cluster::{
     rollout::RolloutEvent,
 };
 use skep_model::{ClusterName, MachineName};
-use skep_service::Services;
+use skep_service::{OWN_STACKS, Services, stack::Action};
 
 #[expect(deprecated, reason = "its released path")]
 pub use super::compat::without_known_notes;
 use super::{
+    lifecycle::suggest_next,
     plural_suffix,
     rollouts::{Rollouts, describe_restored_step},
 };
@@ -43,6 +48,8 @@ pub struct UpReport<'a> {
     /// Whether steps follow the stacks, which only their own lines would show.
     has_later_steps: bool,
     is_rolling_back: AtomicBool,
+    /// Those of skep's own stacks that have their line.
+    announced: Mutex<BTreeSet<&'static str>>,
     skipped_hosts: Vec<MachineName>,
     awaited_hosts: Vec<MachineName>,
 }
@@ -64,6 +71,7 @@ impl<'a> UpReport<'a> {
             is_only_deployment: false,
             has_later_steps: false,
             is_rolling_back: AtomicBool::new(false),
+            announced: Mutex::default(),
             skipped_hosts: Vec::new(),
             awaited_hosts: Vec::new(),
         };
@@ -119,9 +127,17 @@ impl<'a> UpReport<'a> {
             }
             RolloutEvent::Planned(_) if !self.has_later_steps => self.set_brief(true),
             RolloutEvent::Object(step) => {
-                let line = match self.is_rolling_back.load(Ordering::Relaxed) {
-                    true => describe_restored_step(step),
-                    false => announce_step(step),
+                let own = OWN_STACKS
+                    .into_iter()
+                    .find(|stack| step.name.starts_with(&format!("{stack}_")));
+                let line = match own {
+                    _ if self.is_rolling_back.load(Ordering::Relaxed) => {
+                        describe_restored_step(step)
+                    }
+                    Some(stack) if !matches!(step.action, Action::Keep) => {
+                        self.announce_once(stack)
+                    }
+                    _ => announce_step(step),
                 };
                 if let Some(line) = line {
                     self.display.print_line(&line);
@@ -151,10 +167,14 @@ impl<'a> UpReport<'a> {
         }
         if self.is_new_cluster {
             let option = name_option(name);
-            self.session.console.say(&format!(
-                "List nodes:         skep node ls{option}\nDelete the cluster: skep down{option}"
-            ));
+            let last = suggest_next(cluster.record(), &option);
+            self.session.console.say(&format!("List nodes:         skep node ls{option}\n{last}"));
         }
+    }
+
+    fn announce_once(&self, stack: &'static str) -> Option<String> {
+        let is_new = self.announced.lock().unwrap_or_else(PoisonError::into_inner).insert(stack);
+        is_new.then(|| format!("Deploying stack {stack}"))
     }
 
     fn set_brief(&self, is_brief: bool) {

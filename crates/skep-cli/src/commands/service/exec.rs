@@ -28,8 +28,9 @@ const PASS_VARIABLES: &str = r#"exec 3<"$0"; rm "$0"; exec "$@""#;
 const REACH_ENGINE: &str = r#"[ -w /var/run/docker.sock ] || set -- sudo -n "$@"; exec "$@""#;
 
 pub(super) fn not_running(task: &str) -> Failure {
+    let service = task.split('.').next().unwrap_or(task);
     Failure::new(Exit::NotConverged, format!("{task} has no running task"))
-        .with_fix("`skep service ps SERVICE` shows the reason")
+        .with_fix(format!("`skep service ps {service}` shows the reason"))
 }
 
 pub(super) async fn exec_in_task(context: &Context, args: &ExecArgs) -> Result<(), Failure> {

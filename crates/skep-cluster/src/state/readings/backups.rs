@@ -2,11 +2,31 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use skep_access::{Cluster, store::marks};
-use skep_deploy::backups::Report;
+use skep_access::{Cluster, ClusterError, store::marks};
+use skep_deploy::backups::{BACKUP_JOB, Report};
+use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
+use skep_service::api::Service;
+use tokio_util::sync::CancellationToken;
 
 use super::{format_span, judge_backup, seconds_between};
+
+/// Returns the reading of the last off-site backup, or without those, of the last backup file.
+///
+/// # Errors
+/// As [`Report::read`].
+pub async fn read_last_backup(
+    cluster: &Cluster,
+    manager: &Engine,
+    services: &[Service],
+    cancel: &CancellationToken,
+) -> Result<Option<Reading>, ClusterError> {
+    let report = match services.iter().any(|service| service.spec.name == BACKUP_JOB) {
+        true => Some(Report::read(manager, cancel).await?),
+        false => None,
+    };
+    Ok(judge_backups(cluster, report.as_ref(), None).pop())
+}
 
 /// `report` is `None` for a swarm without off-site backups.
 pub(super) fn judge_backups(

@@ -66,6 +66,7 @@ fn judge_routes(answers: &[RouteAnswer], health: &[RouteAnswer], services: &[Ser
     let text = if named.is_empty() { "none".into() } else { named.join(", ") };
     let count = failures.len().try_into().ok();
     let mut reading = Reading::new(Kind::HttpsRoutes, "", count, text, !failures.is_empty());
+    reading.services = failures.iter().map(|one| one.service().into()).collect();
     reading.notes = notes;
     reading
 }

@@ -103,7 +103,7 @@ fn parse_port(cursor: &Cursor<'_>) -> Option<PublishedPort> {
     {
         let fix = match is_loopback_port(cursor.node) {
             true => {
-                "remove the port, and forward it to this host when you need it; a local cluster with `rules = \"compose\"` accepts it"
+                "remove the port, in an override with `ports: !reset []`, and forward it to this host when you need it; a local cluster with `rules = \"compose\"` accepts it"
             }
             false => "remove the address, and restrict access with a firewall",
         };
