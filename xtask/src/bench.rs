@@ -13,6 +13,7 @@ mod figures;
 mod images;
 mod maintenance;
 mod mesh;
+mod monitoring;
 mod plan;
 mod production;
 mod scale;
@@ -86,8 +87,8 @@ enum Subject {
     Backups,
     /// The replacement of a lost machine
     Replacement,
-    /// What the watcher of the alerts costs a node
-    Alerts,
+    /// The costs of alerts and of the request log, and the time of `skep top`
+    Monitoring,
     /// Requests that an upgrade loses
     Upgrade,
     /// Large logs, stacks and clusters
@@ -140,7 +141,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Backups => Some(bench.measure_backups(runs).await),
         Subject::Replacement => Some(bench.measure_replacement(runs).await),
-        Subject::Alerts => Some(bench.measure_alerts(runs).await),
+        Subject::Monitoring => Some(bench.measure_monitoring(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
         Subject::Scale => Some(bench.scale().await),
         Subject::View => Some(bench.view().await),
@@ -206,7 +207,7 @@ impl Bench<'_> {
             figures.extend(self.measure_backups(runs).await?);
             figures.extend(self.measure_replacement(runs).await?);
             self.remove_all().await?;
-            figures.extend(self.measure_alerts(1).await?);
+            figures.extend(self.measure_monitoring(1).await?);
             self.remove_all().await?;
             figures.extend(self.measure_upgrade().await?);
             figures.extend(self.scale().await?);

@@ -1,4 +1,4 @@
-//! What the node program does: the steps of `backups.sh`, `replacement.sh` and `alerts.sh`.
+//! Off-site backups, and the replacement of a machine from one: the steps of `backups.sh` and `replacement.sh`.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 impl Bench<'_> {
     /// Runs a script, and returns a function that reads the median of the lines that begin with a name.
-    async fn run_script_with_tools(
+    pub(super) async fn run_script_with_tools(
         &self,
         name: &str,
         runs: usize,
@@ -44,28 +44,6 @@ impl Bench<'_> {
         let read = self.run_script_with_tools("replacement", runs).await?;
         let ratio = read("replace")? / read("restore")?;
         Ok(vec![Figure::new("skep node replace / whole restore".into(), Unit::Ratio, ratio, 1.0)])
-    }
-
-    pub(super) async fn measure_alerts(&self, runs: usize) -> Result<Vec<Figure>> {
-        images::perform(self.work).await?;
-        images::caddy_archive(self.work).await?;
-        let read = self.run_script_with_tools("alerts", runs).await?;
-        // The script measures two minutes, of which 1 % is 1,200 ms.
-        let time = read("with")? - read("without")?;
-        Ok(vec![
-            Figure::new(
-                "alerts, 300 tasks: processor time in two minutes".into(),
-                Unit::Milliseconds,
-                time,
-                1200.0,
-            ),
-            Figure::new(
-                "alerts, 300 tasks: peak memory of a watcher".into(),
-                Unit::Megabytes,
-                read("memory")? / 1024.0,
-                20.0,
-            ),
-        ])
     }
 
     pub(super) async fn measure_backups(&self, runs: usize) -> Result<Vec<Figure>> {
