@@ -26,6 +26,10 @@ const HOSTED: &str = "service create --quiet --no-resolve-image --name hosted --
 const TASKS: &str = r#"return [...document.querySelectorAll('[data-task^="web."]')].filter((one) => one.querySelector('.runs'))
     .map((one) => `${one.closest('[data-node]')?.dataset.node} ${one.dataset.task}`)"#;
 
+/// Whether the figures of a node and of a service are known, and have two samples.
+const HAS_PLOTS: &str = r"return [...document.querySelectorAll('[data-node=worker1] .figure, [data-service=web] .figure')]
+    .filter((one) => /^\d/.test(one.textContent) && one.querySelector('path').getAttribute('d').includes('L')).length === 5";
+
 pub(crate) fn a_browser_follows_the_swarm() {
     let lab = Lab::with_machines("page");
     lab.up("--managers 3 --workers 1").succeeds();
@@ -46,6 +50,7 @@ pub(crate) fn a_browser_follows_the_swarm() {
     let all = browser.ask("return document.querySelectorAll('[data-node]').length");
     assert_eq!(all, 4);
     assert_eq!(status(&address, &[]), 401, "the address works once");
+    browser.until("a line in each plot", || browser.ask(HAS_PLOTS) == true);
     browser.is_accessible("swarm");
     a_page_with_missing_files_reloads(&browser);
 
@@ -180,11 +185,11 @@ fn a_stack_has_a_plan(browser: &Browser) {
     }
 }
 
-/// `skep ui` and its help.
+/// `skep ui` with its help, `skep top`, and the part of `skep status` that only a terminal gets.
 fn a_terminal_shows_it(lab: &Lab) {
     let mut window = Window::skep(lab, &["ui"]);
     window.until("all nodes and tasks", |shown| {
-        ["manager1", "manager3", "worker1", "web.1", "web.4", "hosted"]
+        ["manager1", "manager3", "worker1", "web.1", "web.4", "hosted", "MiB"]
             .iter()
             .all(|name| shown.contains(name))
     });
@@ -192,6 +197,20 @@ fn a_terminal_shows_it(lab: &Lab) {
     window.until("the keys", |shown| shown.contains("drain"));
     window.press("q");
     window.ends();
+
+    let mut window = Window::skep(lab, &["top"]);
+    window.until("the services", |shown| shown.contains("4/4") && !shown.contains('?'));
+    window.press("t");
+    window.until("the tasks", |shown| shown.contains("web.4"));
+    window.press("q");
+    window.ends();
+
+    let mut window = Window::skep(lab, &["status"]);
+    window.until("the overview", |shown| {
+        shown.contains(":8080") && shown.contains("Last backup: none")
+    });
+    window.ends();
+    assert!(!lab.skep("status").succeeds().text().contains("hosted"));
 }
 
 /// The deployed dashboard, which needs a password.

@@ -58,11 +58,13 @@ const ENTRANCES_PAGE: &str = include_str!("../../../docs/entrances.md");
 const RULES_PAGE: &str = include_str!("../../../docs/proxy-rules.md");
 const RECEIVER: &str = include_str!("../../fixtures/sessions/alerts.sh");
 const ALERTS: &str = include_str!("../../fixtures/sessions/alerts.md");
+const LOAD: &str = include_str!("../../fixtures/sessions/example-load.md");
 const REMOVAL: &str = include_str!("../../fixtures/sessions/team-removal.md");
 
-/// The page has a table for S3, which no test can reach.
-const ADD_TARGET: &str = "## Add a target\n```console\n$ start_target && use_sftp shop\n```";
-const REMOVE_TARGET: &str = "## Remove it\n```console\n$ docker rm -f $NETWORK-target\n```";
+/// The page has tables for S3 and for a public ntfy, which no test can reach.
+const ADD_TARGET: &str = "## Add a target\n```console\n$ start_ntfy && use_ntfy http && start_target && use_sftp shop\n```";
+const REMOVE_TARGET: &str =
+    "## Remove it\n```console\n$ docker rm -f $NETWORK-target $NETWORK-ntfy\n```";
 
 const REGISTRY: Image = Image {
     name: "skep-test-registry:1",
@@ -90,8 +92,10 @@ pub(crate) fn the_page_is_followed_with_two_stores() {
         as_ann.follow(UNCHANGED);
         guards::play_all(lab, as_ann);
         as_ann.follow(BROKEN);
+        as_ann.follow(LOAD);
 
         let _tools = import_tools(lab);
+        let _receiver = BaseImage::import(lab, "ntfy-2");
         as_bob.follow(ADD_TARGET);
         let (order, loss) = LOST_DATABASE.split_at(LOST_DATABASE.find("## The host").unwrap());
         as_ann.follow(order);
@@ -105,6 +109,7 @@ pub(crate) fn backups_outlast_all_hosts() {
     on_three_hosts(|lab, _, as_ann, _| {
         let _stand_ins = copy_example(lab);
         let _tools = import_tools(lab);
+        let _receiver = BaseImage::import(lab, "ntfy-2");
         as_ann.follow(PAGE.split_once("## Add a colleague").unwrap().0);
         as_ann.follow(ADD_TARGET);
         as_ann.follow(&PAGE[PAGE.find("## Back up").unwrap()..]);
