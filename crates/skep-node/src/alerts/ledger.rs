@@ -92,6 +92,31 @@ impl Ledger {
             .extend(earlier.outbox.into_iter().filter(|one| !successor.outbox.contains(one)));
     }
 
+    /// Returns whether the receiver has accepted the alert about `subject`, which is still open.
+    pub(super) fn has_delivered(&self, subject: &Subject) -> bool {
+        self.find_headline(subject)
+            .is_some_and(|headline| !self.outbox.iter().any(|one| one.text.starts_with(headline)))
+    }
+
+    /// Forgets an incident whose alert is still waiting.
+    pub(super) fn retract(&mut self, subject: &Subject) {
+        let Some(headline) =
+            self.find_headline(subject).filter(|_| !self.has_delivered(subject)).cloned()
+        else {
+            return;
+        };
+        self.outbox.retain(|one| !one.text.starts_with(&headline));
+        self.incidents
+            .retain(|one| one.subject != *subject && one.state != State::Symptom(subject.clone()));
+    }
+
+    fn find_headline(&self, subject: &Subject) -> Option<&String> {
+        match &self.incidents.iter().find(|one| one.subject == *subject)?.state {
+            State::Reported(_, headline) => Some(headline),
+            _ => None,
+        }
+    }
+
     fn record(
         &mut self,
         findings: &[Finding],

@@ -124,6 +124,12 @@ impl Watcher {
         own.observation = observation;
         own.rounds = own.rounds.saturating_add(1);
         own.peers = peers.iter().map(|peer| peer.node.clone()).collect();
+        // A host that was offline has seen the same outage from the other side, and could not report it.
+        let outage = [Subject::Leader, Subject::Node(own.node.clone())];
+        let mut senders = peers.iter().filter(|peer| peer.is_sender);
+        if senders.any(|peer| outage.iter().any(|subject| peer.ledger.has_delivered(subject))) {
+            own.ledger.retract(&Subject::Leader);
+        }
         let sender =
             peers.iter().filter(|peer| peer.rank() < own.rank()).min_by_key(|peer| peer.rank());
         if let Some(sender) = sender {

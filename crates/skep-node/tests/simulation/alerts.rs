@@ -141,6 +141,19 @@ fn both_sides_of_a_partition_end_their_messages() {
 }
 
 #[test]
+fn a_host_that_was_offline_does_not_report_its_own_outage() {
+    for host in 0..4 {
+        let mut cluster = start_cluster(3, 1);
+        cluster.cut_off(host);
+        cluster.hosts[host].has_internet = false;
+        assert_one(cluster.pass(30), &format!("Alert: node web{} is down", host + 1), "");
+        cluster.start(host);
+        cluster.hosts[host].has_internet = true;
+        assert_one(cluster.pass(60), "Recovery: ", "is down");
+    }
+}
+
+#[test]
 fn each_kind_of_trouble_has_one_message_and_one_all_clear() {
     type Edit = fn(&mut Cluster);
     let cases: [(Edit, i64, &str); 10] = [
