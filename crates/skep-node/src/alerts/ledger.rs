@@ -8,6 +8,8 @@
 //!    │   ▼ names it
 //!    └─ Symptom: becomes pending again when its cause is over
 //! ```
+//!
+//! A site that fails after the message about its service gets a further message.
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -42,6 +44,15 @@ struct Incident {
     last_seen: Timestamp,
     sightings: u32,
     state: State,
+    site: SiteState,
+}
+
+/// What visitors see of an incident's service, and whether the receiver knows that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum SiteState {
+    Answers,
+    FailsSince(Timestamp),
+    Reported,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +74,7 @@ impl Ledger {
     ) {
         self.record(findings, is_unknown, now);
         self.close(settings, now);
+        self.escalate(settings, now);
         while let Some(cause) = self.find_due_cause(settings, now) {
             self.report(cause, settings, now);
         }
@@ -133,6 +145,7 @@ impl Ledger {
                     last_seen: now,
                     sightings: 0,
                     state,
+                    site: SiteState::Answers,
                 });
             }
         }
@@ -146,6 +159,11 @@ impl Ledger {
                 incident.findings = own;
                 incident.last_seen = now;
                 incident.sightings = incident.sightings.saturating_add(1);
+                incident.site = match (incident.site, incident.has_failing_site()) {
+                    (SiteState::Answers, true) => SiteState::FailsSince(now),
+                    (SiteState::FailsSince(_), false) => SiteState::Answers,
+                    (unchanged, _) => unchanged,
+                };
             } else if incident.state != State::Pending && incident.findings.iter().any(&is_unknown)
             {
                 incident.last_seen = now;
@@ -176,6 +194,29 @@ impl Ledger {
         }
     }
 
+    /// Handles the sites that have failed for the delay, and that still answered when their service was reported.
+    fn escalate(&mut self, settings: &Settings, now: Timestamp) {
+        for index in 0..self.incidents.len() {
+            let incident = &mut self.incidents[index];
+            let SiteState::FailsSince(since) = incident.site else { continue };
+            if incident.last_seen != now || now.duration_since(since) < settings.delay {
+                continue;
+            }
+            match incident.state {
+                State::Pending => {}
+                State::Symptom(_) => {
+                    incident.state = State::Pending;
+                    incident.since = since;
+                }
+                State::Reported(..) => {
+                    incident.site = SiteState::Reported;
+                    let findings = self.list_findings(&self.incidents[index], now);
+                    self.outbox.push(Message::of_alert(&findings, since, &settings.cluster));
+                }
+            }
+        }
+    }
+
     /// Returns the likeliest cause of an incident that has lasted for the delay.
     fn find_due_cause(&self, settings: &Settings, now: Timestamp) -> Option<usize> {
         let pending = self
@@ -192,11 +233,8 @@ impl Ledger {
 
     fn report(&mut self, index: usize, settings: &Settings, now: Timestamp) {
         let cause = self.incidents[index].clone();
-        // The message of a node that is down has announced all that cannot run without it.
-        let down =
-            self.incidents.iter().find(|one| one.kind() == Kind::NodeDown && one.is_reported());
-        if let Some(down) = down.filter(|_| cause.kind() == Kind::StrandedJob) {
-            self.incidents[index].state = State::Symptom(down.subject.clone());
+        if let Some(node) = self.find_lost_node(&cause, now) {
+            self.incidents[index].set_announced(State::Symptom(node));
             return;
         }
         for other in &mut self.incidents {
@@ -204,15 +242,32 @@ impl Ledger {
                 && other.last_seen == now
                 && cause.explains(other, settings)
             {
-                other.state = State::Symptom(cause.subject.clone());
+                other.set_announced(State::Symptom(cause.subject.clone()));
             }
         }
-        self.incidents[index].state = State::Reported(now, cause.findings[0].text.clone());
+        self.incidents[index].set_announced(State::Reported(now, cause.findings[0].text.clone()));
         self.outbox.push(Message::of_alert(
             &self.list_findings(&cause, now),
             cause.since,
             &settings.cluster,
         ));
+    }
+
+    /// Returns the node whose message has already announced a `late` effect. That is a job that cannot run without the node,
+    /// or a crash loop behind a site that the node has taken down: clients need minutes to notice a dead database.
+    fn find_lost_node(&self, late: &Incident, now: Timestamp) -> Option<Subject> {
+        let has_stopped_stack = |node: &Incident| {
+            let mut findings = self.list_findings(node, now).into_iter();
+            findings.any(|one| one.kind == Kind::Site && one.stack == late.findings[0].stack)
+        };
+        let mut nodes =
+            self.incidents.iter().filter(|one| one.kind() == Kind::NodeDown && one.is_reported());
+        let node = nodes.find(|node| match late.kind() {
+            Kind::StrandedJob => true,
+            Kind::CrashLoop => !late.has_failing_site() && has_stopped_stack(node),
+            _ => false,
+        });
+        node.map(|node| node.subject.clone())
     }
 
     fn remind(&mut self, settings: &Settings, now: Timestamp) {
@@ -252,6 +307,16 @@ impl Incident {
 
     fn is_reported(&self) -> bool {
         matches!(self.state, State::Reported(..))
+    }
+
+    fn has_failing_site(&self) -> bool {
+        self.findings.iter().any(|one| one.kind == Kind::Site)
+    }
+
+    /// Notes that a message covers the present findings.
+    fn set_announced(&mut self, state: State) {
+        self.state = state;
+        self.site = if self.has_failing_site() { SiteState::Reported } else { SiteState::Answers };
     }
 
     fn is_symptom_of(&self, cause: &Self) -> bool {

@@ -39,6 +39,12 @@ pub fn find_crash_loop<'t>(
     slots.into_values().find_map(|mut ended| {
         ended.sort_by_key(|(time, _)| Reverse(*time));
         let [(last, task), (second, _), (first, _), ..] = ended[..] else { return None };
+        // The end of a quick series that the replica has outlived is not the start of a new one.
+        let ends_series =
+            ended.get(3).is_some_and(|(time, _)| first.duration_since(*time) < MIN_QUIET);
+        if ends_series && second.duration_since(first) >= MIN_QUIET {
+            return None;
+        }
         let window = if task.status.state == TaskState::Complete { MIN_QUIET } else { WINDOW };
         // The loop is over when the replica has outlived two of its periods.
         let period = last.duration_since(second).min(second.duration_since(first));
@@ -71,6 +77,13 @@ mod tests {
         assert!(is_loop("rejected", &[600, 0, 300], 1199), "it crashes every five minutes");
         assert!(!is_loop("failed", &[0, 1200, 1206], 1266), "an old failure does not prolong it");
         assert!(!is_loop("failed", &[0, 3600, 7200], 7201));
+    }
+
+    #[test]
+    fn a_loop_that_is_over_does_not_count_again() {
+        assert!(!is_loop("failed", &[0, 6, 370, 490], 491));
+        assert!(is_loop("failed", &[6, 370, 490, 610], 611));
+        assert!(is_loop("failed", &[0, 6, 12, 18], 19));
     }
 
     #[test]

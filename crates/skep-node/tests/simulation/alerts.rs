@@ -238,6 +238,39 @@ fn a_dead_host_hides_no_later_trouble_and_no_service_that_stays_down() {
 }
 
 #[test]
+fn a_client_that_notices_a_dead_database_late_belongs_to_its_host() {
+    let mut cluster = start_cluster(1, 2);
+    cluster.move_app(QUEUE, 1);
+    cluster.kill(2);
+    assert_one(cluster.pass(15), "Alert: node web3 is down", "");
+    cluster.set_health(QUEUE, Health::Crashing(6));
+    assert_eq!(cluster.pass(60), NOTHING);
+    cluster.start(2);
+    cluster.set_health(QUEUE, Health::Good);
+    assert_one(cluster.pass(60), "Recovery: ", "node web3 is down");
+}
+
+#[test]
+fn a_site_that_fails_later_is_not_hidden_by_an_open_alert() {
+    for is_symptom in [false, true] {
+        let mut cluster = start_cluster(1, 2);
+        cluster.hosts[0].killed = Some("shop_web");
+        if is_symptom {
+            cluster.kill(1);
+        }
+        assert_one(cluster.pass(60), "Alert: ", "");
+        cluster.set_health(WEB, Health::Broken);
+        assert_eq!(cluster.pass(1), NOTHING);
+        cluster.set_health(WEB, Health::Good);
+        assert_eq!(cluster.pass(10), NOTHING, "a short failure is not reported");
+        cluster.set_health(WEB, Health::Broken);
+        let messages = cluster.pass(5);
+        assert!(matches!(&messages[..], [one] if one.contains("answers 500")), "{messages:?}");
+        assert_eq!(cluster.pass(60), NOTHING);
+    }
+}
+
+#[test]
 fn a_receiver_that_was_down_gets_all_messages_in_order() {
     for retry_after in [None, Some(SignedDuration::from_mins(30))] {
         let mut cluster = start_cluster(1, 2);

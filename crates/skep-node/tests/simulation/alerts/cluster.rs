@@ -131,6 +131,10 @@ impl Cluster {
         self.hosts[host].watcher = None;
     }
 
+    pub(super) fn move_app(&mut self, app: usize, host: usize) {
+        self.apps[app].host = host;
+    }
+
     pub(super) fn set_health(&mut self, app: usize, health: Health) {
         self.apps[app].health = health;
         self.apps[app].since = self.now;
