@@ -18,6 +18,9 @@ pub(super) const RUNNING_CONFIG: &str = "/data/caddy/autosave.json";
 /// Outside of the volume, so that a rejected one is not kept.
 const NEXT_CONFIG: &str = "/next-config.json";
 
+/// Caddy keeps the current file open even without a log, and continues it later. So that file is emptied, not removed.
+const ERASE_LOG: &str = r#"rm -f "$1"/requests-*.log && mkdir -p "$1" && : >"$1"/requests.log"#;
+
 /// A file that a configuration needs: its path, and its content.
 pub(super) type NeededFile = (String, Vec<u8>);
 
@@ -62,12 +65,26 @@ impl Caddy {
         }
         let Some(reason) = refusal else {
             if self.logs_requests() && !config.logs_requests() {
-                self.container.remove_files(&[LOG_DIRECTORY.into()], context.cancel).await?;
+                self.erase_log(context).await?;
             }
             return Ok(());
         };
         let problem =
             "the proxy has rejected its new configuration, and keeps the previous one".into();
+        Err(ClusterError::Proxy { problem, reasons: vec![reason] })
+    }
+
+    async fn erase_log(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        let command = json!({"Cmd": ["sh", "-c", ERASE_LOG, "sh", LOG_DIRECTORY]});
+        let erasing = self.container.run_command(command, context.cancel);
+        let reason = match tokio::time::timeout_at(context.deadline(), erasing).await {
+            Ok(exited) => match exited? {
+                exited if exited.code == 0 => return Ok(()),
+                exited => exited.output,
+            },
+            Err(_) => "it has not answered".into(),
+        };
+        let problem = format!("cannot delete the request log of the proxy on {}", self.node());
         Err(ClusterError::Proxy { problem, reasons: vec![reason] })
     }
 

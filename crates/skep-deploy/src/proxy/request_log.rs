@@ -200,7 +200,9 @@ impl RequestLog {
 impl Tail {
     /// Parses the output of [`PRINT_END`]. The first and the last line can be incomplete, and are then skipped.
     fn parse(content: &[u8], size: u64) -> Option<Self> {
-        let mut lines = content.split(|byte| *byte == b'\n');
+        // Caddy can continue an emptied file at its old position, which leaves zeros before the first line.
+        let mut lines =
+            content.split(|byte| matches!(byte, b'\n' | 0)).filter(|line| !line.is_empty());
         let seconds: i64 = std::str::from_utf8(lines.next()?).ok()?.parse().ok()?;
         Some(Self {
             requests: lines.filter_map(Request::parse).collect(),
@@ -232,6 +234,12 @@ mod tests {
         let lines = seconds.into_iter().map(|second| write_line(second, "a", "/", 200, 0.01));
         let text = format!("1000\n\"status\":200}}\n{}{{\"ts\":", String::from_iter(lines));
         Tail::parse(text.as_bytes(), size).unwrap()
+    }
+
+    #[test]
+    fn a_request_after_the_zeros_of_an_emptied_file_is_read() {
+        let text = format!("1000\n\0\0\0{}", write_line(1, "a", "/", 200, 0.01));
+        assert_eq!(Tail::parse(text.as_bytes(), 1 << 20).unwrap().requests.len(), 1);
     }
 
     #[test]
