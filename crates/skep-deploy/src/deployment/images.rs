@@ -179,7 +179,8 @@ impl Deployment {
             return Ok(Meaning::Elsewhere);
         }
         if let Some(host) = host.filter(|_| found.is_empty() || !self.outlook.loads_archives) {
-            found.extend(FoundImage::find_on_host(host, name, cancel).await?);
+            let own = FoundImage::find_on_host(host, name, cancel).await?;
+            found.extend(own.map(|own| own.with_digest_of(&found)));
         }
         // With several processors, a name means several images.
         found.retain(|one| {

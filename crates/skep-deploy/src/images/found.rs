@@ -85,6 +85,15 @@ impl FoundImage {
         }
     }
 
+    /// Takes the digest of the copy with the same ID, if there is one. Engines before 25 omit a health check's
+    /// `StartInterval`, so an old engine of this host describes such an image differently than the nodes do.
+    pub(crate) fn with_digest_of(self, copies: &[Self]) -> Self {
+        match copies.iter().find(|copy| copy.id == self.id) {
+            Some(copy) => Self { digest: copy.digest.clone(), ..self },
+            None => self,
+        }
+    }
+
     /// Returns since when its name means it. A build from the cache names an old image.
     pub(crate) fn current_since(&self) -> Option<Timestamp> {
         self.named.max(self.created)
@@ -100,6 +109,19 @@ mod tests {
 
     const CREATED: &str = "2026-01-01T00:00:00Z";
     const TAGGED: &str = "2026-02-02T00:00:00Z";
+
+    #[tokio::test]
+    async fn an_image_has_one_digest_even_if_an_old_engine_omits_a_field() {
+        let fake = FakeEngine::start([("GET /_ping", vec![(200, json!("OK"))])]).await;
+        let parse = |id: &str, check: Value| {
+            let answer = json!({"Id": id, "Config": {"Healthcheck": check}});
+            FoundImage::parse(&fake.engine, ApiVersion { major: 1, minor: 41 }, &answer)
+        };
+        let copies = [parse("a", json!({"Interval": 2, "StartInterval": 1}))];
+        let on_host = |id| parse(id, json!({"Interval": 2})).with_digest_of(&copies).digest;
+        assert_eq!(on_host("a"), copies[0].digest);
+        assert_ne!(on_host("b"), copies[0].digest);
+    }
 
     #[tokio::test]
     async fn a_load_into_containerds_store_is_neither_a_pull_nor_a_build() {
