@@ -280,7 +280,7 @@ impl From<ClusterError> for Failure {
                 "correct that, and run `skep backup now`; `skep service logs skep-backup_job` has details",
             ),
             ClusterError::Alert { .. } => Failure::of(Exit::Failed, &error)
-                .with_fix("check the URLs in [alerts], and that the nodes reach them; `skep up` applies a change"),
+                .with_fix("check the URLs in [alerts], which include the topic; the nodes use a changed URL only after `skep up`"),
             ClusterError::NodeProgram { fix, .. } => {
                 Failure::of(Exit::Partly, &error).with_fix(format!("{fix}; then run `skep up`"))
             }

@@ -14,9 +14,8 @@ pub(super) async fn run(context: &Context, Alert::Test: Alert) -> Result<(), Fai
         .all(|one| one.spec.name != WATCHER_SERVICE)
     {
         let option = context.session().selecting_options();
-        let fix = format!(
-            "add the table [alerts] with a `url` to the cluster file, and run `skep up{option}`"
-        );
+        let fix =
+            format!("run `skep up{option}` with a cluster file whose table [alerts] has a `url`");
         return Err(Failure::failed("the cluster has no alerts").with_fix(fix));
     }
     let node = Watchers::ask(&access, &context.cancel).await?.send_test(&context.cancel).await?;
