@@ -179,6 +179,7 @@ fn main() -> ExitCode {
         the_site_outlasts_each_of_three_entrances,
         entrances_are_upgraded_and_restored,
         each_trouble_is_one_alert_and_one_all_clear,
+        alerts_outlast_the_quorum_and_the_receiver,
     }));
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Release], installed::{
         from_a_package_on_stable,

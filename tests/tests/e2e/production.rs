@@ -249,10 +249,22 @@ pub(crate) fn entrances_are_upgraded_and_restored() {
 }
 
 pub(crate) fn each_trouble_is_one_alert_and_one_all_clear() {
+    follow_alerts("## A good deployment", "## The managers lose");
+}
+
+pub(crate) fn alerts_outlast_the_quorum_and_the_receiver() {
+    follow_alerts("## The managers lose", "## Without the table");
+}
+
+/// Follows the chapters from `start` up to `end`, between those that add and remove the alerts.
+fn follow_alerts(start: &str, end: &str) {
+    let find = |heading| ALERTS.find(heading).unwrap();
     on_three_hosts(|lab, _, as_ann, _| {
         let _stand_ins = copy_example(lab);
         let _receiver = BaseImage::import(lab, "ntfy-2");
-        as_ann.follow(ALERTS);
+        as_ann.follow(&ALERTS[..find("## A good deployment")]);
+        as_ann.follow(&ALERTS[find(start)..find(end)]);
+        as_ann.follow(&ALERTS[find("## Without the table")..]);
     });
 }
 
