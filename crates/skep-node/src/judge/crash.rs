@@ -36,9 +36,15 @@ pub fn find_crash_loop<'t>(
             slots.entry(Slot::of(service, task)).or_default().push((time, task));
         }
     }
-    slots.into_values().find_map(|mut ended| {
+    slots.into_iter().find_map(|(slot, mut ended)| {
         ended.sort_by_key(|(time, _)| Reverse(*time));
         let [(last, task), (second, _), (first, _), ..] = ended[..] else { return None };
+        // A rejected task has never started, so a running one shows that the obstacle is gone.
+        let is_running =
+            |one: &Task| one.status.state == TaskState::Running && Slot::of(service, one) == slot;
+        if task.status.state == TaskState::Rejected && tasks.iter().any(is_running) {
+            return None;
+        }
         // The end of a quick series that the replica has outlived is not the start of a new one.
         let ends_series =
             ended.get(3).is_some_and(|(time, _)| first.duration_since(*time) < MIN_QUIET);
@@ -84,6 +90,18 @@ mod tests {
         assert!(!is_loop("failed", &[0, 6, 370, 490], 491));
         assert!(is_loop("failed", &[6, 370, 490, 610], 611));
         assert!(is_loop("failed", &[0, 6, 12, 18], 19));
+    }
+
+    #[test]
+    fn a_running_task_ends_a_series_of_rejections_at_once() {
+        for (state, is_loop) in [("rejected", false), ("failed", true)] {
+            let tasks = [state, state, state, "running"].map(|state| {
+                let status = json!({"State": state, "Timestamp": Timestamp::UNIX_EPOCH});
+                serde_json::from_value(json!({"Slot": 1, "Status": status})).unwrap()
+            });
+            let found = find_crash_loop(&Service::default(), &tasks, Timestamp::UNIX_EPOCH);
+            assert_eq!(found.is_some(), is_loop, "{state}");
+        }
     }
 
     #[test]
