@@ -133,17 +133,21 @@ impl<'a> Entrance<'a> {
         for name in bad.into_iter().take(BAD_CERTIFICATES_PER_ROUND).chain(other.first().copied()) {
             let read = timeout(COMMAND_TIMEOUT, self.read_certificate(container, name)).await;
             let (time, finding) = self.certificates.entry(name.clone()).or_default();
-            *time = now;
             if let Ok(Ok(served)) = read {
+                *time = now;
                 *finding = Finding::of_certificate(name, self.node, served, now);
+            } else {
+                // It stays due, behind the other names. A new proxy does not listen yet.
+                *time = now - CERTIFICATE_INTERVAL;
             }
         }
     }
 
     /// Shakes hands through `nc`, which shows the certificate that visitors get, wherever it is from.
     async fn read_certificate(&self, container: &str, name: &str) -> Result<Option<Served>> {
+        tls::check_processor()?;
         let command = ["nc", "-w", "10", "127.0.0.1", "443"].map(String::from).into();
-        let process = self.streams.start_command(container, command, Vec::new()).await?;
+        let process = self.streams.start_with_input(container, command).await?;
         let output = process.output.filter_map(|chunk| {
             ready(match chunk {
                 Ok(Chunk::Output(bytes)) => Some(Ok(bytes)),

@@ -87,6 +87,29 @@ impl Docker {
             exit: exit.boxed_local(),
         })
     }
+
+    /// Starts a command that reads its standard input. Other commands find theirs empty.
+    pub(crate) async fn start_with_input(
+        &self,
+        container: &str,
+        command: Vec<String>,
+    ) -> Result<Process> {
+        let config =
+            ExecConfig { cmd: Some(command), attach_stdin: Some(true), ..Default::default() };
+        self.start_exec(container, config).await
+    }
+
+    async fn start_exec(&self, container: &str, config: ExecConfig) -> Result<Process> {
+        let config = ExecConfig { attach_stdout: Some(true), attach_stderr: Some(true), ..config };
+        let id = self.client.create_exec(container, config).await?.id;
+        let StartExecResults::Attached { output, input } =
+            self.client.start_exec(&id, None).await?
+        else {
+            bail!("the engine has detached the command");
+        };
+        let exit = await_command(self.engine.clone(), id).boxed_local();
+        Ok(Process { input, output: convert_output(output), exit })
+    }
 }
 
 impl Streams for Docker {
@@ -111,23 +134,8 @@ impl Streams for Docker {
         command: Vec<String>,
         variables: Vec<String>,
     ) -> LocalBoxFuture<'a, Result<Process>> {
-        Box::pin(async move {
-            let config = ExecConfig {
-                cmd: Some(command),
-                env: Some(variables),
-                attach_stdout: Some(true),
-                attach_stderr: Some(true),
-                ..Default::default()
-            };
-            let id = self.client.create_exec(container, config).await?.id;
-            let StartExecResults::Attached { output, input } =
-                self.client.start_exec(&id, None).await?
-            else {
-                bail!("the engine has detached the command");
-            };
-            let exit = await_command(self.engine.clone(), id).boxed_local();
-            Ok(Process { input, output: convert_output(output), exit })
-        })
+        let config = ExecConfig { cmd: Some(command), env: Some(variables), ..Default::default() };
+        Box::pin(self.start_exec(container, config))
     }
 
     fn export_image<'a>(&'a self, id: &'a str) -> LocalBoxFuture<'a, Result<Chunks>> {
