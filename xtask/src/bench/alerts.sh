@@ -1,5 +1,5 @@
 #!/bin/sh
-# The steps of `cargo xtask bench --only alerts`. Usage: alerts.sh DIRECTORY IMAGES RUNS
+# The steps of `cargo xtask bench --only monitoring` for the alerts. Usage: alerts.sh DIRECTORY IMAGES RUNS
 # One node has all duties: it judges 300 tasks of 30 services, and requests five sites. Its engine's time counts too.
 # shellcheck disable=SC2016 # The node expands the variables.
 set -eu
