@@ -1,10 +1,6 @@
 //! Names in the directory of a cluster file: `web` for the service `shop_web`.
 
-use skep_service::{
-    Kind, ServiceError, Services,
-    api::{Id, Service},
-    find::find,
-};
+use skep_service::{Kind, ServiceError, Services, api::Service};
 
 use super::task::split_task;
 use crate::{
@@ -27,25 +23,16 @@ pub(super) async fn expand_names(context: &Context, verb: &mut Verb) -> Result<(
     if stacks.is_empty() {
         return Ok(());
     }
-    let services = Services::new(&context.manager().await?);
-    let all = services.list(&context.cancel).await?;
+    let all = Services::new(&context.manager().await?).list(&context.cancel).await?;
     for word in &mut words {
         // Only the paths of `cp` have a colon.
         let name = word.split(':').next().unwrap_or_default();
         let Some(full) = find_full_name(&all, &stacks, name, takes_tasks)? else { continue };
-        let mut ids: Vec<Id> = all.iter().map(|service| service.id.clone()).collect();
-        if takes_tasks {
-            ids.extend(services.tasks(&[], &context.cancel).await?.into_iter().map(|task| task.id));
-        }
-        if let Some(id) = ids.iter().find(|id| id.as_str().starts_with(name)) {
-            let text = format!("{name} is taken as the beginning of the ID {id}, not as {full}");
-            context.events.warn("", text);
-        } else if removes {
+        if removes {
             let unknown = ServiceError::Unknown { kind: Kind::Service, name: name.into() };
             return Err(Failure::from(unknown).with_fix(format!("use its full name, {full}")));
-        } else {
-            **word = word.replacen(name, &full, 1);
         }
+        **word = word.replacen(name, &full, 1);
     }
     Ok(())
 }
@@ -83,10 +70,8 @@ fn find_full_name(
     let replica =
         text.rsplit_once('.').filter(|(_, slot)| takes_tasks && slot.parse::<u64>().is_ok());
     let names: Vec<_> = [text].into_iter().chain(replica.map(|(name, _)| name)).collect();
-    let is_taken = |name: &&str| {
-        find(Kind::Service, all, name).is_ok_and(|found| found.spec.name == *name || *name != text)
-    };
-    if names.iter().any(is_taken) {
+    // A name comes before the beginning of an ID, as in docker: one in 1,296 random IDs begins with `db`.
+    if all.iter().any(|service| names.contains(&service.spec.name.as_str())) {
         return Ok(None);
     }
     for name in names {
@@ -122,7 +107,7 @@ mod tests {
         ];
         let all = all.map(|(name, stack)| {
             let spec = json!({"Name": name, "Labels": {NAMESPACE_LABEL: stack}});
-            serde_json::from_value::<Service>(json!({"ID": format!("0{name}"), "Spec": spec}))
+            serde_json::from_value::<Service>(json!({"ID": format!("web{name}"), "Spec": spec}))
                 .unwrap()
         });
         let stacks = ["shop".to_owned(), "blog".to_owned()];
@@ -133,6 +118,8 @@ mod tests {
         for unchanged in ["db", "db.1", "shop_web", "api", "loose", ""] {
             assert_eq!(expand(unchanged, true).unwrap(), None, "{unchanged}");
         }
+        let of_one = find_full_name(&all[..1], &stacks, "web.2", true);
+        assert_eq!(of_one.unwrap().unwrap(), "shop_web.2", "its ID begins with the name");
         let refusal = expand("cache", false).unwrap_err().to_json();
         assert!(refusal.contains("shop_cache, blog_cache"), "{refusal}");
     }
