@@ -28,7 +28,8 @@ pub fn find_crash_loop<'t>(
     let mut slots = BTreeMap::<Slot, Vec<(Timestamp, &Task)>>::new();
     for task in tasks {
         let has_ended = match task.status.state {
-            TaskState::Failed | TaskState::Rejected => true,
+            // A rejected task has never started. If that lasts, its service lacks tasks.
+            TaskState::Failed => !is_from_engine_restart(&task.status.err),
             TaskState::Complete => restarts_all,
             _ => false,
         };
@@ -36,15 +37,9 @@ pub fn find_crash_loop<'t>(
             slots.entry(Slot::of(service, task)).or_default().push((time, task));
         }
     }
-    slots.into_iter().find_map(|(slot, mut ended)| {
+    slots.into_values().find_map(|mut ended| {
         ended.sort_by_key(|(time, _)| Reverse(*time));
         let [(last, task), (second, _), (first, _), ..] = ended[..] else { return None };
-        // A rejected task has never started, so a running one shows that the obstacle is gone.
-        let is_running =
-            |one: &Task| one.status.state == TaskState::Running && Slot::of(service, one) == slot;
-        if task.status.state == TaskState::Rejected && tasks.iter().any(is_running) {
-            return None;
-        }
         // The end of a quick series that the replica has outlived is not the start of a new one.
         let ends_series =
             ended.get(3).is_some_and(|(time, _)| first.duration_since(*time) < MIN_QUIET);
@@ -57,6 +52,13 @@ pub fn find_crash_loop<'t>(
         let is_recent = now.duration_since(last) < MIN_QUIET.max(period * 2);
         (last.duration_since(first) <= window && is_recent).then_some(task)
     })
+}
+
+/// A stopping engine ends its containers with SIGTERM, and a starting one misses them and their networks.
+fn is_from_engine_restart(error: &str) -> bool {
+    error == "task: non-zero exit (143)"
+        || error.starts_with("No such container")
+        || error.starts_with("error while removing network")
 }
 
 #[cfg(test)]
@@ -80,7 +82,7 @@ mod tests {
         assert!(!is_loop("failed", &[0, 6], 7));
         assert!(is_loop("failed", &[0, 6, 12], 71));
         assert!(!is_loop("failed", &[0, 6, 12], 72));
-        assert!(is_loop("rejected", &[600, 0, 300], 1199), "it crashes every five minutes");
+        assert!(is_loop("failed", &[600, 0, 300], 1199), "it crashes every five minutes");
         assert!(!is_loop("failed", &[0, 1200, 1206], 1266), "an old failure does not prolong it");
         assert!(!is_loop("failed", &[0, 3600, 7200], 7201));
     }
@@ -93,14 +95,20 @@ mod tests {
     }
 
     #[test]
-    fn a_running_task_ends_a_series_of_rejections_at_once() {
-        for (state, is_loop) in [("rejected", false), ("failed", true)] {
-            let tasks = [state, state, state, "running"].map(|state| {
-                let status = json!({"State": state, "Timestamp": Timestamp::UNIX_EPOCH});
-                serde_json::from_value(json!({"Slot": 1, "Status": status})).unwrap()
-            });
+    fn restarts_of_the_engine_are_not_crashes() {
+        for (state, error, is_loop) in [
+            ("rejected", "cannot create a swarm scoped network when swarm is not active", false),
+            ("failed", "No such container: shop_web.1.yg0llrfi8mmx", false),
+            ("failed", "error while removing network: unknown network shop_default", false),
+            ("failed", "task: non-zero exit (143)", false),
+            ("failed", "task: non-zero exit (143): dockerexec: unhealthy container", true),
+            ("failed", "task: non-zero exit (137)", true),
+        ] {
+            let status = json!({"State": state, "Err": error, "Timestamp": Timestamp::UNIX_EPOCH});
+            let task: Task = serde_json::from_value(json!({"Slot": 1, "Status": status})).unwrap();
+            let tasks = vec![task; 3];
             let found = find_crash_loop(&Service::default(), &tasks, Timestamp::UNIX_EPOCH);
-            assert_eq!(found.is_some(), is_loop, "{state}");
+            assert_eq!(found.is_some(), is_loop, "{error}");
         }
     }
 
