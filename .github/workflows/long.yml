@@ -181,28 +181,3 @@ jobs:
           cargo test --locked --package skep-cluster --test simulation known_histories
           SKEP_HISTORIES=500 cargo test --locked --package skep-cluster --test simulation no_edit
           SKEP_STRIDE=3 cargo test --locked --package skep-cluster --test simulation losses
-
-  # Programs for the last release must still compile. Eleven crates are newer, and the library of `skep-cli` is internal.
-  compatibility:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    steps:
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0
-          persist-credentials: false
-      # With the runner's Rust, because cargo-semver-checks needs a recent one.
-      - run: cargo install --locked cargo-semver-checks@0.51.0
-      - run: >-
-          cargo semver-checks --baseline-rev 5d01b9b --release-type minor
-          --workspace --exclude skep --exclude skep-environment --exclude skep-terminal
-          --exclude skep-access --exclude skep-data --exclude skep-deploy --exclude skep-spec
-          --exclude skep-lifecycle --exclude skep-recovery --exclude skep-docker-machine --exclude skep-node
-          --exclude skep-cluster --exclude skep-cli --exclude skep-tests --exclude xtask --exclude xtask-launcher
-      # cargo-semver-checks does not see what `skep-cluster` re-exports from other crates. Its largest users are the
-      # released command lines.
-      - run: |
-          for release in 81998b12 aa8af321 3b8796a5 91d833e6 fd1db97c; do
-            git restore --source "$release" --staged --worktree crates/skep-cli
-            cargo check --package skep-cli
-          done

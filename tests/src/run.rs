@@ -3,7 +3,6 @@
 use std::{
     ffi::OsStr,
     fmt,
-    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -86,15 +85,6 @@ impl Run {
     /// An example of the crate `skep`.
     pub fn example(name: &str) -> Self {
         Self::program(skep().with_file_name("examples").join(name))
-    }
-
-    /// An example of a crate, as a release had it: `CRATE_EXAMPLE`.
-    #[expect(clippy::disallowed_methods, reason = "assert_cmd gives a program no other name")]
-    pub fn released(example: &str) -> Self {
-        let program = skep().with_file_name("examples").join("released");
-        let mut command = std::process::Command::new(program);
-        command.arg0(example);
-        Self::new(example.as_ref(), Command::from_std(command))
     }
 
     fn new(program: &OsStr, mut command: Command) -> Self {

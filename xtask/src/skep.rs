@@ -21,13 +21,11 @@ pub(crate) enum Profile {
 const DEV: [&str; 2] = ["--workspace", "--bins"];
 
 /// `skep`, and the examples that tests run.
-const TESTS: [&str; 20] = [
+const TESTS: [&str; 18] = [
     "--workspace",
     "--bins",
     "--example",
     "virtual_machine",
-    "--example",
-    "released",
     "--example",
     "tasks",
     "--example",

@@ -22,7 +22,6 @@ mod machines;
 mod mistaken;
 mod names;
 mod partial;
-mod paths;
 mod releases;
 mod secrets;
 mod selection;

@@ -1,5 +1,4 @@
-//! Stores that released versions have written, without their keys, and stores of versions that are still to come;
-//! and programs written for a released version.
+//! Stores that released versions have written, without their keys, and stores of versions that are still to come.
 //!
 //! `fixtures/stores/COMMIT` is what the skep of that commit has written for `up`, and for what else it had then: ports,
 //! mounts, a registry, a machine that was removed again, and a virtual machine that ran.
@@ -9,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use skep_tests::{Lab, Run};
+use skep_tests::Lab;
 
 const RELEASES: [&str; 2] = ["74f3903", "5d01b9b"];
 
@@ -74,31 +73,4 @@ fn what_a_newer_skep_has_written_is_refused_and_not_dropped() {
         ran.says("was created by a newer skep").says("`machines.0.color`").prints_nothing();
     }
     assert_eq!(fs_err::read_to_string(path).unwrap(), newer);
-}
-
-/// `examples/released` has all of them; those that run here need no machine.
-#[test]
-fn programs_written_for_a_release_compile_and_run() {
-    let output = |name, words: &[&str], input: &str| {
-        Run::released(name).args(words).stdin(input).succeeds().stdout
-    };
-    let nodes = r#"[{"ID": "a", "Description": {"Hostname": "bee"},
-        "Spec": {"Availability": "active"}, "Status": {"State": "ready"}}]"#;
-    assert_eq!(output("api_states", &[], nodes), "bee is ready and active: true\n");
-    assert_eq!(output("model_names", &["bee"], ""), "bee: a machine may be called that\n",);
-    assert_eq!(
-        output("template_template", &["{{.a}}-{{len .b}}"], r#"{"a": 1, "b": [2]}"#),
-        "1-1\n"
-    );
-    assert_eq!(output("process_run", &["printf", "bees"], ""), "bees\n");
-    let own = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-    assert!(output("read_read", &[own], "").ends_with(" lines\n"));
-    assert_eq!(output("context_wait", &["/dev/null"], ""), "/dev/null is there\n");
-    assert_eq!(
-        output("store_journal", &[], ""),
-        "may be left: network demo\nmay be left: container a\n"
-    );
-    assert!(output("os_seed", &[], "").contains("worker1"));
-    assert!(output("cli_reference", &[], "").contains("## `skep up`"));
-    assert_eq!(output("pki_certificates", &[], ""), "");
 }

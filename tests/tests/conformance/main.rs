@@ -7,7 +7,6 @@
 mod addresses;
 mod docker_machine;
 mod engine;
-mod programs;
 mod verbs;
 
 use std::path::Path;

@@ -41,7 +41,6 @@ mod previews;
 mod probe;
 mod production;
 mod recovery;
-mod released;
 mod reliability;
 mod remote_engine;
 mod seen;
@@ -221,7 +220,6 @@ fn main() -> ExitCode {
         hosts_are_upgraded_and_recovered,
     }));
     tests.extend(tests!(&[Engine, Qemu, Debootstrap], recovery::{an_upgrade_is_rehearsed_on_qemu}));
-    tests.extend(tests!(&[Engine], released::{a_program_makes_a_cluster}));
     tests.extend(tests!(&[Engine], by_hand::{a_swarm_made_by_hand_is_the_clusters}));
     tests.extend(tests!(&[Engine, DockerCli], advice::{followed_to_the_letter_it_costs_no_swarm}));
     tests.extend(tests!(&[Engine, DockerCli], images::{

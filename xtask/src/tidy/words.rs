@@ -96,13 +96,10 @@ const STANDARD: [&str; 13] = [
 ];
 
 /// Public names of earlier releases.
-const EARLIER: [&str; 2] = ["crates/skep-cluster/src/compat.rs", "tests/tests/cli/paths.rs"];
+const EARLIER: [&str; 1] = ["crates/skep-cluster/src/compat.rs"];
 
 /// This file lists them.
 const HERE: &str = "tidy/words.rs";
-
-/// Copies of released files stay as they were.
-const COPIES: &str = "tests/examples/released/";
 
 /// Checks code and documents.
 pub(super) fn check(tree: &Tree) -> Vec<Finding> {
@@ -146,7 +143,7 @@ fn count_phrases(tree: &Tree) -> (usize, usize) {
 }
 
 fn is_read(file: &File) -> bool {
-    let is_ours = !file.path.ends_with(HERE) && !file.path.starts_with(COPIES);
+    let is_ours = !file.path.ends_with(HERE);
     is_ours && [".rs", ".md", ".js"].iter().any(|end| file.path.ends_with(end))
 }
 
