@@ -36,7 +36,7 @@ const FOREIGN: [&str; 16] = [
     "MACHINE_DRIVER",
 ];
 
-/// The `skep` binary: `SKEP_BIN`, or the one in the directory above this test's.
+/// The `skep` binary: `SKEP_BIN`, or the one that Cargo has built with this test.
 ///
 /// # Panics
 /// If there is none.
@@ -46,10 +46,7 @@ pub fn skep() -> PathBuf {
         reason = "a test program is configured by its environment"
     )]
     let named = std::env::var_os("SKEP_BIN").map(PathBuf::from);
-    let path = named.unwrap_or_else(|| {
-        let own = std::env::current_exe().expect("a program has a path");
-        own.ancestors().nth(2).expect("a test is in target/PROFILE/deps").join("skep")
-    });
+    let path = named.unwrap_or_else(|| profile_directory().join("skep"));
     assert!(
         path.is_file(),
         "{} is not there: run `cargo test` without `--package`, or name the program with SKEP_BIN",
@@ -232,13 +229,20 @@ impl fmt::Display for Ran {
     }
 }
 
+/// The directory in which Cargo puts the programs of this build, such as `target/debug`. A test is at a depth below it
+/// that depends on the version of Cargo.
+pub(crate) fn profile_directory() -> PathBuf {
+    let own = std::env::current_exe().expect("a program has a path");
+    let found = own.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    found.expect("a test is below target/PROFILE").to_path_buf()
+}
+
 /// Cargo's target directory.
 ///
 /// # Panics
-/// If the path of this program is unknown.
+/// If this program is not in such a directory.
 pub fn target() -> PathBuf {
-    let own = std::env::current_exe().expect("a program has a path");
-    own.ancestors().nth(3).expect("a test is in target/PROFILE/deps").to_path_buf()
+    profile_directory().parent().expect("a profile is in the target directory").to_path_buf()
 }
 
 #[cfg(test)]

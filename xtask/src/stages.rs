@@ -194,10 +194,19 @@ impl Stage {
     }
 }
 
+/// Returns the flags for lints. Only the pinned Rust denies them, because each newer one knows more.
+async fn choose_lint_flags(work: &Work) -> Result<[&'static str; 2]> {
+    let pinned = include_str!("../../.github/rust-version").trim();
+    let (_, version) = work.ask(Program::new("rustc").arg("--version")).await?;
+    let is_pinned = version.text().split_whitespace().nth(1) == Some(pinned);
+    Ok(if is_pinned { ["-D", "warnings"] } else { ["--cap-lints", "warn"] })
+}
+
 async fn run_clippy(work: &Work) -> Result<()> {
+    let [flag, level] = choose_lint_flags(work).await?;
     // The first selection lacks the tests with `test = false`, and Cargo cannot combine the two.
     for targets in ["--all-targets", "--test=*"] {
-        let args = ["clippy", "--workspace", targets, "--locked", "--", "-D", "warnings"];
+        let args = ["clippy", "--workspace", targets, "--locked", "--", flag, level];
         run_cargo(work, &args, 20 * MINUTE).await?;
     }
     Ok(())
@@ -285,7 +294,7 @@ async fn run_docs(work: &Work, done: &mut Done) -> Result<()> {
     let tested = work.cargo(["test", "--doc", "--workspace", "--locked"]);
     run_counted(work, Runner::Libtest, tested, 20 * MINUTE, done).await?;
     let built = work.cargo(["doc", "--workspace", "--no-deps", "--locked"]);
-    let strict = built.env("RUSTDOCFLAGS", "-D warnings");
+    let strict = built.env("RUSTDOCFLAGS", choose_lint_flags(work).await?.join(" "));
     work.shown(strict, 10 * MINUTE, |_| {}).await
 }
 

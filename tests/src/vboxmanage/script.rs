@@ -132,14 +132,12 @@ impl Drop for Script {
     }
 }
 
-/// The program, in the directory above the test's own.
+/// The program that Cargo has built with this test.
 ///
 /// # Panics
 /// If it was not built.
 fn program() -> PathBuf {
-    let own = std::env::current_exe().expect("a program has a path");
-    let above = own.ancestors().nth(2).expect("a test is in target/PROFILE/deps");
-    let program = above.join("vboxmanage");
+    let program = crate::run::profile_directory().join("vboxmanage");
     assert!(program.is_file(), "{} is not there: build the tests", program.display());
     program
 }
