@@ -24,12 +24,13 @@ if [ -d /run/systemd/system ]; then say boot "$(systemctl is-enabled docker || :
 # A failure is out of date once the settings have changed.
 if [ -z "${is_running:-}" ]; then since=$(stat -c %Y /etc/docker/daemon.json || :) print_log | section log; fi
 
+# An engine creates this bridge, then its rules, and then its first port. So the port must be seen before the rules are read.
+[ -z "$(ls /sys/class/net/docker_gwbridge/brif)" ] || say gateway
 if rules=$(iptables-save); then
   # The engine may use another variant of iptables than this shell.
   case $rules in *'-j DOCKER'*) ;; *) rules=$(for variant in nft legacy; do "iptables-$variant-save" || :; done) ;; esac
   echo "$rules" | grep -E '^-A (PREROUTING|FORWARD|DOCKER-FORWARD) .*(-j DOCKER|-i docker_gwbridge)' | section rules
 fi
-[ ! -e /sys/class/net/docker_gwbridge ] || say gateway
 { nft --terse list ruleset inet || :; } | section nftables
 # A working engine has its VXLAN interfaces outside of their namespaces only for a moment.
 list_interfaces() { grep -H . /sys/class/net/vx-??????-?????/ifindex; }
