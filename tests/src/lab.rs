@@ -249,12 +249,12 @@ impl Drop for Lab {
         if !self.traces().is_empty() {
             // The test failed, or tests the removal itself. Try skep first, because it closes its
             // SSH connections, then remove everything else.
-            self.down().ends();
+            self.skep("down --yes").ends();
             // The test may have created other clusters.
             let clusters = fs_err::read_dir(self.store().join("clusters")).into_iter().flatten();
             for cluster in clusters.filter_map(Result::ok) {
                 let name = cluster.file_name().to_string_lossy().into_owned();
-                self.skep("down").args(["--name", &name]).ends();
+                self.skep("down --yes").args(["--name", &name]).ends();
             }
         }
         if let Some(label) = self.label() {

@@ -77,6 +77,13 @@ pub struct MountPoint {
     pub is_writable: bool,
 }
 
+impl MountPoint {
+    /// Returns the name of its volume, or else its path on the node.
+    pub fn name_or_path(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.source)
+    }
+}
+
 /// A port that a container exposes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

@@ -19,7 +19,7 @@ words! {
 #[non_exhaustive]
 pub struct Mount<'a> {
     pub kind: MountKind,
-    /// The volume's name, or the path on the node. An anonymous volume has none.
+    /// The volume's name, or the path on the node without slashes at its end. An anonymous volume has none.
     pub source: &'a str,
     /// The path in the container.
     pub target: &'a str,
@@ -28,20 +28,25 @@ pub struct Mount<'a> {
     pub driver: Option<&'a str>,
     /// The options of that driver, if there are any.
     pub driver_options: Option<&'a Map<String, Value>>,
+    /// The labels that a volume is created with, if there are any.
+    pub labels: Option<&'a Map<String, Value>>,
 }
 
 impl<'a> Mount<'a> {
     /// Reads one item of `Mounts`.
     pub fn read(mount: &'a Value) -> Self {
         let text = |key| mount[key].as_str().unwrap_or_default();
+        let source = text("Source");
+        let trimmed = source.trim_end_matches('/');
         let driver = &mount["VolumeOptions"]["DriverConfig"];
         Self {
             kind: text("Type").into(),
-            source: text("Source"),
+            source: if trimmed.is_empty() { source } else { trimmed },
             target: text("Target"),
             is_writable: mount["ReadOnly"] != true,
             driver: driver["Name"].as_str().filter(|name| !matches!(*name, "" | "local")),
             driver_options: driver["Options"].as_object().filter(|options| !options.is_empty()),
+            labels: mount["VolumeOptions"]["Labels"].as_object(),
         }
     }
 
@@ -53,6 +58,16 @@ impl<'a> Mount<'a> {
     /// Returns whether it is of a volume with a name.
     pub fn is_named_volume(&self) -> bool {
         self.kind == MountKind::Volume && !self.source.is_empty()
+    }
+
+    /// Returns whether a stack declares its volume. An external or anonymous volume belongs to no stack.
+    pub fn is_declared(&self) -> bool {
+        self.labels.is_some_and(|labels| labels.contains_key(crate::NAMESPACE_LABEL))
+    }
+
+    /// Returns the option `device` of a volume.
+    pub fn device(&self) -> Option<&'a str> {
+        self.driver_options?.get("device")?.as_str()
     }
 
     /// Returns whether a volume's files are in the engine's directory. With options, the driver `local` mounts other

@@ -42,6 +42,11 @@ impl Volume {
         self.driver == "local" && self.options.is_empty()
     }
 
+    /// Returns its option `device`.
+    pub fn device(&self) -> Option<&str> {
+        self.options.get("device").map(String::as_str)
+    }
+
     /// Returns the time of its creation.
     pub fn created(&self) -> Option<Timestamp> {
         self.created_at.parse().ok()

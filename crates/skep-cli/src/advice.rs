@@ -135,6 +135,17 @@ mod tests {
             Advice::RemoveNode { node: box1.clone(), force: false },
             Advice::RemoveNode { node: box1, force: true },
             Advice::ShowTasks,
+            Advice::KeepVolumes("db".into()),
+            Advice::ChooseCopy {
+                label: "skep.volume.data=here".into(),
+                node: "worker1".into(),
+                service: "db".into(),
+            },
+            Advice::SaveDirectories {
+                label: "skep.backup.directories=/srv".into(),
+                service: "db".into(),
+            },
+            Advice::RestoreDirectory("/srv".into()),
             Advice::RemoveService("web".into()),
             Advice::RemoveStack("web".into()),
             Advice::MakeObject { kind: "secret".into(), name: "key".into() },

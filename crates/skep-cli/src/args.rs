@@ -459,9 +459,12 @@ pub struct Up {
     pub skip_down_hosts: bool,
     /// Allow a new writer of a volume beside an old one
     ///
-    /// By default, skep refuses to start a service on a volume to which a Compose container or a removed stack still writes.
+    /// By default, skep refuses to start a service on a volume to which a container or another stack writes.
     #[arg(long)]
     pub allow_second_writer: bool,
+    /// Let services start without data that they had
+    #[arg(long)]
+    pub accept_data_loss: bool,
 }
 
 /// `skep start`, `skep resume`

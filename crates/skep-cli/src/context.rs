@@ -144,6 +144,7 @@ impl Context {
             root: global.root(),
             command_line,
             deletes: command.is_some_and(destructive::is_destructive),
+            accepts_data_loss: global.typed.accepts_data_loss,
             ignores_clusters: persona == Persona::DockerMachine,
         };
         // These build a missing guest system even if the release's could be downloaded.

@@ -64,8 +64,6 @@ pub use self::{
     view::submit_from_view,
     volumes::{copy_volume, import_volume, move_volume, move_volumes_from, remove_volumes},
 };
-#[doc(hidden)]
-pub use crate::executor::describe_stranded;
 pub use crate::{
     consent::{Consent, Question},
     executor::{services::StackRemoval, swarm::Initialized},

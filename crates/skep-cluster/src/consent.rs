@@ -3,6 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use futures_util::future::BoxFuture;
+use skep_access::ClusterError;
 use skep_lifecycle::machines::host_keys::HostKeys;
 
 use crate::planner::Preview;
@@ -10,11 +11,12 @@ use crate::planner::Preview;
 type Ask = dyn Fn(Question) -> BoxFuture<'static, bool> + Send + Sync;
 
 /// The user's consent to a change. By default the user has neither named the cluster nor confirmed anything, and cannot be
-/// asked: a change with a [`Question`] then fails with [`ClusterError::Unconfirmed`](crate::ClusterError::Unconfirmed).
+/// asked: a change with a [`Question`] then fails with [`ClusterError::Unconfirmed`].
 #[derive(Clone, Default)]
 pub struct Consent {
     pub(crate) is_named: bool,
     pub(crate) is_confirmed: bool,
+    pub(crate) accepts_data_loss: bool,
     ask: Option<Arc<Ask>>,
 }
 
@@ -50,6 +52,24 @@ impl Consent {
     #[must_use]
     pub fn confirmed(self, is_confirmed: bool) -> Self {
         Self { is_confirmed, ..self }
+    }
+
+    /// Says whether services may start without data that they had. No confirmation or answer allows that.
+    #[must_use]
+    pub fn accepting_data_loss(self, accepts_data_loss: bool) -> Self {
+        Self { accepts_data_loss, ..self }
+    }
+
+    /// Refuses a change with `losses` of data, unless the user accepts them.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`].
+    pub fn check_losses(&self, losses: &[String]) -> Result<(), ClusterError> {
+        if losses.is_empty() || self.accepts_data_loss {
+            return Ok(());
+        }
+        let fix = "if that data is not needed, use --accept-data-loss";
+        Err(ClusterError::refusal(losses.join("\n"), fix))
     }
 
     /// Has `ask` answer the questions. The change only continues after `true`.

@@ -15,7 +15,7 @@ mod applied_stacks;
 mod assembly;
 mod broken_nodes;
 mod clearance;
-mod data_warnings;
+mod data_review;
 mod dispatch;
 mod failed_machines;
 mod guests;
@@ -62,8 +62,6 @@ use skep_model::ClusterName;
 use skep_swarm::Swarm;
 use tokio::time::Instant;
 
-#[doc(hidden)]
-pub use self::data_warnings::describe_stranded;
 pub use self::{assembly::Report, preview::ActionPlan};
 use self::{clearance::Needs, locks::HostsLock, review::Reviewed};
 pub(crate) use self::{
@@ -287,6 +285,7 @@ impl<'a> Executor<'a> {
             let (cleared, copies) = self.clear(&needs).await?;
             self.settle_clearance(&needs, &cleared, &mut locks).await?;
             self.compare_with_shown(std::slice::from_ref(&copies))?;
+            Box::pin(self.protect_data(&needs)).await?;
             let run = Run { executor: self, cleared, locks: Mutex::new(locks), observer };
             for phase in [&copies].into_iter().chain(phases) {
                 run.run_phase(phase).await?;

@@ -80,6 +80,8 @@ pub(crate) struct Observed {
     pub(crate) ownership: Ownership,
     /// The pinned volumes whose data was deleted with the disks of machines that return, and the restarts for repairs.
     pub(crate) risks: Vec<String>,
+    /// The pinned data that is gone with its machines.
+    pub(crate) losses: Vec<String>,
     pub(crate) skipped_hosts: Vec<MachineName>,
     /// The volumes that hosts have before they join the cluster.
     pub(crate) adopted_volumes: BTreeSet<String>,
@@ -200,7 +202,7 @@ async fn query_cluster(
     let grows = target.machines.len() > before.machines.len();
     let mut checks = if grows { checks } else { Vec::new() };
     let returns = |machine: &MachineRecord| !survey.has_leader() || !is_omitted(spec, machine);
-    let (lost, mut risks) =
+    let (lost, losses) =
         Box::pin(check_lost_machines(home, &target, &states, &survey, returns)).await?;
     checks.extend(lost.into_iter().chain(of_others).chain(new_hosts.warnings));
     let Some(cluster) = &cluster else {
@@ -216,7 +218,8 @@ async fn query_cluster(
             logins: Logins::default(),
             network,
             ownership,
-            risks,
+            risks: Vec::new(),
+            losses,
             skipped_hosts: Vec::new(),
             adopted_volumes: new_hosts.volumes,
             adopted_processors,
@@ -232,7 +235,7 @@ async fn query_cluster(
     let mut network = network?;
     let (mut state, manager) = looked?;
     checks.append(&mut network.warnings);
-    risks.extend(network.drift.list_risks());
+    let risks = network.drift.list_risks();
     for (_, machine) in state.machines.iter_mut().filter(|(name, _)| logins.failing.contains(name))
     {
         machine.health = Health::Node;
@@ -274,6 +277,7 @@ async fn query_cluster(
         logins,
         ownership,
         risks,
+        losses,
     })
 }
 

@@ -23,7 +23,7 @@ use std::{
 use secrecy::SecretString;
 use serde_json::{Map, Value};
 use skep_access::store::network::{NetworkSettings, PrivateAddresses};
-use skep_data::volumes::{Volume, VolumeMove, VolumePlace};
+use skep_data::volumes::{Adoption, Volume, VolumeMove, VolumePlace};
 use skep_deploy::{
     deployment::{BindCopy, Deployment, ImageBuilds, Preparations, Supplies, VolumePin},
     images::{ImageCopy, ImageSource, ImageTransfer},
@@ -348,6 +348,8 @@ pub enum Operation {
     BuildImages(Box<ImageBuilds>),
     SendImage(Box<ImageTransfer>),
 
+    /// Gives the anonymous volumes of a running task names.
+    AdoptVolumes(Box<Adoption>),
     PinVolumes(Box<VolumePin>),
     MoveVolumes(VolumeMove),
     CopyVolume {
@@ -440,13 +442,20 @@ impl Operation {
     pub fn of_preparations(needs: &Preparations) -> Vec<Self> {
         let copies = needs.copies.iter().map(|copy| Self::CopyBind(Box::new(copy.clone())));
         let check = needs.health_check.clone().map(Self::InstallHealthCheck);
-        needs.list_phases().into_iter().map(Self::from).chain(copies).chain(check).collect()
+        // These restart tasks, so they follow the builds and transfers, which may fail.
+        let adoptions = needs.adoptions.iter().map(|one| Self::AdoptVolumes(one.clone().into()));
+        let phases = needs.list_phases().into_iter().map(Self::from);
+        phases.chain(copies).chain(adoptions).chain(check).collect()
     }
 
     /// Returns whether only another release of skep causes it.
     #[doc(hidden)]
     pub fn is_upkeep(&self) -> bool {
-        matches!(self, Self::InstallHealthCheck(install) if install.is_upkeep())
+        match self {
+            Self::InstallHealthCheck(install) => install.is_upkeep(),
+            Self::PinVolumes(pin) => pin.is_upkeep,
+            _ => false,
+        }
     }
 
     /// Returns its steps, such as `~ stop worker1`, each with its consequence, if any. An operation that only waits, or

@@ -60,6 +60,10 @@ pub struct Preview {
     pub changes: BTreeMap<String, Vec<StackChange>>,
     /// What the plan may undo of a colleague's work, and the lost data that a service would start without.
     pub risks: Vec<String>,
+    /// Those of the risks that are losses of data. The plan only runs if the user accepts them.
+    pub losses: Vec<String>,
+    /// The subjects of the risks that always need a confirmation.
+    pub(crate) confirmations: BTreeSet<String>,
     /// Why the plan will not run: it would replace the stack of another project.
     pub refusal: Option<Reason>,
     /// The services that lose tasks with removed machines. Only the plan that a cluster file is about to run has them.
@@ -81,6 +85,16 @@ impl Preview {
     pub fn removes_services(&self) -> bool {
         self.changes.values().flatten().any(StackChange::removes_service)
             || self.plan.steps.iter().any(|step| matches!(step, Step::RemoveStack { .. }))
+    }
+
+    /// Returns the user's stacks that only get the pins and labels of this release.
+    pub fn list_protected_stacks(&self) -> Vec<&str> {
+        let upkeep = self.changes.iter().filter(|(_, changes)| {
+            changes.iter().all(|one| one.is_upkeep)
+                && changes.iter().any(|one| one.object.is_some())
+        });
+        let stacks = upkeep.map(|(stack, _)| stack.as_str());
+        stacks.filter(|stack| !skep_service::OWN_STACKS.contains(stack)).collect()
     }
 
     /// Removes the steps that only update skep's own stacks and its node program to this release, and returns those of

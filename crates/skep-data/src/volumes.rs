@@ -1,11 +1,15 @@
 //! The volumes of all nodes. Each node has its own volumes, so one name can have several copies with different data.
 
+mod adoption;
 mod archive_kind;
 mod contents;
 mod data;
 mod gaps;
 mod inventory;
 mod moving;
+mod paths;
+mod probe;
+mod safekeeping;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +26,7 @@ use skep_model::MachineName;
 use skep_service::{
     api::{self, Container, Id},
     pins::format_label,
+    storage::is_path,
 };
 use skep_swarm::{NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
@@ -34,13 +39,16 @@ pub use self::contents::WARNING_TIMEOUT;
 #[doc(hidden)]
 pub use self::data::moment::SharedVolumes;
 pub use self::{
+    adoption::Adoption,
     contents::{
-        Data, DataKind, classify_volume, is_anonymous, list_of_engine, read_machine, read_machines,
+        Data, DataKind, TaskMount, classify_volume, is_anonymous, list_of_engine, read_machine,
+        read_machines,
     },
     data::{BUFFER, VolumeFiles, check_archive, copy_volume, export_volume, import_volume},
-    gaps::{DataGap, warn_of_ending_tasks},
+    gaps::DataGap,
     inventory::{Depth, Inventory},
     moving::{VolumeMove, plan_moves},
+    safekeeping::{Safekeeping, adopt_volumes_on, plan_protection, protect_ending_tasks},
 };
 
 /// A volume of a node.
@@ -130,7 +138,7 @@ pub async fn list_volumes(
             return Err(*error);
         }
     }
-    let volumes = data.into_iter().filter(|(_, data)| data.kind != DataKind::Directory);
+    let volumes = data.into_iter().filter(|(_, data)| !is_path(&data.name));
     Ok(volumes.map(|(_, data)| data.into()).collect())
 }
 
@@ -198,7 +206,7 @@ pub async fn label_node(
     Ok(Swarm::new(manager).update(node, &update, cancel).await.map(drop)?)
 }
 
-/// Returns the containers that mount a volume: the running ones, or `all`.
+/// Returns the containers that mount a volume or a path of the node: the running ones, or `all`.
 async fn list_containers(
     engine: &Engine,
     volume: &str,
@@ -206,13 +214,15 @@ async fn list_containers(
     cancel: &CancellationToken,
 ) -> Result<Vec<Container>, EngineError> {
     let filters = filters_json(&[("volume", volume)]);
-    engine
-        .get_json(
-            "/containers/json",
-            &[("all", if all { "1" } else { "0" }), ("filters", &filters)],
-            cancel,
-        )
-        .await
+    let query = [("all", if all { "1" } else { "0" }), ("filters", &filters)];
+    if !is_path(volume) {
+        return engine.get_json("/containers/json", &query, cancel).await;
+    }
+    // The filter takes a path for one in the container.
+    let mut found: Vec<Container> =
+        engine.get_json("/containers/json", &query[..1], cancel).await?;
+    found.retain(|container| container.mounts.iter().any(|mount| mount.name_or_path() == volume));
+    Ok(found)
 }
 
 /// Whether a container is a task of one of these services.

@@ -1,7 +1,7 @@
 //! What a stack needs besides its objects in the swarm.
 //!
 //! ```text
-//! resolve binds ──► choose the images ──► pin volumes ──► plan the objects ──► transfers, data that tasks would lack
+//! resolve binds ──► choose the images ──► name and pin the data ──► plan the objects ──► transfers, data that tasks would lack
 //! ```
 //!
 //! A built image, and one whose name has moved, gets a name from its content: `localhost:0/shop_web:3f2a9c01b7de`. So Swarm
@@ -9,11 +9,13 @@
 //!
 //! A [`Rollout`](crate::rollout::Rollout) has the phases for such a plan.
 
+mod anonymous;
 mod bind_copies;
 mod binds;
 mod build;
 mod credentials;
 mod data;
+mod directories;
 mod down_nodes;
 mod empty_volumes;
 mod health_checks;
@@ -26,7 +28,9 @@ mod previous_versions;
 mod processors;
 mod proxy_stack;
 mod pruning;
+mod pulls;
 mod restoration;
+mod single_service;
 mod supplies;
 mod unreached;
 mod writers;
@@ -34,7 +38,7 @@ mod writers;
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -44,7 +48,7 @@ use skep_access::{
     connect::{nodes::SwarmAccess, observation::Queries},
 };
 use skep_context::Context;
-use skep_data::volumes::{DataGap, Depth, Inventory};
+use skep_data::volumes::{Adoption, DataGap, Depth, Inventory};
 use skep_guest::Command;
 use skep_machine::HostEngine;
 use skep_model::{MachineName, Mount};
@@ -66,10 +70,11 @@ pub use self::{
     bind_copies::{BindCopy, is_bind_copy, pass_bind_copies},
     binds::list_host_binds,
     build::ImageBuilds,
-    data::warn_of_new_anonymous_volumes,
     pins::VolumePin,
     previous_versions::plan_rollback,
     pruning::remove_old_images,
+    pulls::ImagePull,
+    single_service::{ServiceData, ServicePlanner},
 };
 #[doc(hidden)]
 pub use self::{
@@ -91,13 +96,15 @@ use crate::{
 pub struct Deployment {
     pub project: Project,
     pub resolve: ResolveImage,
-    /// Whether services with one task stay on the node of their local volumes. Otherwise only existing pins stay.
+    /// Whether services stay on the node of their data, as they do by default. Otherwise only existing pins stay.
     pub pins_volumes: bool,
     pub options: DeployOptions,
     workflow: Workflow,
     builds: Vec<build::ImageBuild>,
     /// Whether the node program has turned out to be unavailable for some nodes.
     lacks_program: bool,
+    /// Whether it only stands for a change of one service, whose specification is complete.
+    is_single_service: bool,
     /// The entrances of the proxy's stack, once it is fitted to a swarm.
     entrances: Assignment,
     pub(crate) restoration: Option<Box<restoration::Restoration>>,
@@ -143,6 +150,10 @@ pub struct DeployOptions {
     pub has_engine_logging: bool,
     /// Whether a service may start to write to a volume while an old writer keeps running.
     pub allows_second_writer: bool,
+    /// Whether the stack's cluster file has off-site backups, which the swarm may not have yet.
+    pub has_backups: bool,
+    /// Whether the user can be asked to add directories to the backups that services have mounted before.
+    pub may_add_directories: bool,
     /// Whether a build that would copy a secret file is refused, instead of causing a warning.
     #[doc(hidden)]
     pub refuses_copied_secrets: bool,
@@ -188,14 +199,24 @@ pub struct Preparations {
     /// The nodes that lack the node program, which is also the automatic health check.
     #[doc(hidden)]
     pub health_check: Option<ProgramInstall>,
-    /// Services that Swarm may move away from their data, each with these volumes.
-    pub unpinned: Vec<(String, String)>,
+    /// The anonymous volumes of running tasks that get names.
+    pub adoptions: Vec<Adoption>,
+    /// The images that may declare volumes, and that no node has yet. The plan is only complete after these pulls.
+    pub pulls: Vec<ImagePull>,
     /// The data that new tasks would lack.
     pub gaps: Vec<DataGap>,
     /// Why the deployment must wait for a node. A plan only shows that, because its earlier steps may repair the node.
     pub unanswered: Vec<String>,
-    /// What the user may not expect to lose: the deployment or the secret of a colleague, or the data of a volume.
+    /// What the user may not expect to lose: the deployment or the secret of a colleague.
     pub risks: Vec<String>,
+    /// The data that services would start without. The deployment is refused unless the user accepts that.
+    pub losses: Vec<String>,
+    /// What the user must confirm, by the service or the directory that it is about.
+    pub confirmations: BTreeMap<String, String>,
+    /// Further lines of the plan.
+    pub(crate) notes: Vec<String>,
+    /// The services whose tasks are replaced anyway, so that another plan can give their data names and pins.
+    renewed: BTreeSet<String>,
     /// A sentence for each volume whose old writers are stopped first.
     pub(crate) handovers: Vec<String>,
     /// The routes of the swarm's services, if the stack has any before or after the deployment.
@@ -206,20 +227,41 @@ pub struct Preparations {
     pub(crate) fitted: Option<Box<Deployment>>,
 }
 
+impl Preparations {
+    /// Returns all that the user should know before the deployment: its risks, its losses and what must be confirmed.
+    pub fn list_risks(&self) -> Vec<String> {
+        self.risks.iter().chain(&self.losses).chain(self.confirmations.values()).cloned().collect()
+    }
+}
+
 /// A swarm before a deployment.
 struct Current<'a> {
     access: &'a SwarmAccess,
     services: Vec<Service>,
     tasks: Vec<Task>,
     inventory: OnceCell<Inventory>,
+    /// The services of the deployment, once their binds have their paths on the nodes.
+    planned: OnceLock<Vec<Service>>,
     /// The revisions of the stack, once a part of the plan has needed them.
     revisions: OnceCell<Vec<Revision>>,
 }
 
-impl Current<'_> {
+impl<'a> Current<'a> {
+    fn new(access: &'a SwarmAccess, services: Vec<Service>, tasks: Vec<Task>) -> Self {
+        Self {
+            access,
+            services,
+            tasks,
+            inventory: OnceCell::new(),
+            planned: OnceLock::new(),
+            revisions: OnceCell::new(),
+        }
+    }
+
     /// Asks the nodes once, and only if a deployment needs it.
     async fn take_inventory(&self, cancel: &CancellationToken) -> Result<&Inventory, ClusterError> {
-        let take = || Box::pin(Inventory::take(self.access, Depth::Names, cancel));
+        let planned = self.planned.get().map_or(&[][..], Vec::as_slice);
+        let take = || Box::pin(Inventory::take_for(self.access, planned, Depth::Names, cancel));
         self.inventory.get_or_try_init(take).await
     }
 
@@ -264,20 +306,21 @@ impl Deployment {
             proxy: None,
             ..self.options.clone()
         };
-        Self { pins_volumes: true, resolve: self.resolve, options, ..Self::new(project, workflow) }
+        Self { resolve: self.resolve, options, ..Self::new(project, workflow) }
     }
 
-    /// Returns a deployment that pins no volumes, and only looks up changed images.
+    /// Returns a deployment that pins its data, and only looks up changed images.
     pub fn new(project: Project, workflow: Workflow) -> Self {
         let builds = build::ImageBuild::list(&workflow.builds);
         Self {
             project,
             resolve: ResolveImage::Changed,
-            pins_volumes: false,
+            pins_volumes: true,
             options: DeployOptions::default(),
             workflow,
             builds,
             lacks_program: false,
+            is_single_service: false,
             entrances: Assignment::new(),
             restoration: None,
             outlook: Outlook::default(),
@@ -353,26 +396,28 @@ impl Deployment {
         let filters = [("label", label.as_str())];
         let (services, tasks) =
             tokio::try_join!(services.list(cancel), services.tasks(&filters, cancel))?;
-        let current = Current {
-            access,
-            services,
-            tasks,
-            inventory: OnceCell::new(),
-            revisions: OnceCell::new(),
-        };
+        let current = Current::new(access, services, tasks);
         let fitted = self.fit_entrances(&current)?.map(Box::new);
-        let planned =
-            fitted.as_deref().unwrap_or(self).plan_changes(stacks, current, host, loaded, context);
-        let (plan, needs) = Box::pin(planned).await?;
+        let deployment = fitted.as_deref().unwrap_or(self);
+        let plan_changes = async |renewed: &BTreeSet<String>| {
+            Box::pin(deployment.plan_changes(stacks, &current, host, loaded, renewed, context))
+                .await
+        };
+        let (mut plan, mut needs) = plan_changes(&BTreeSet::new()).await?;
+        if !needs.renewed.is_empty() {
+            (plan, needs) = plan_changes(&needs.renewed).await?;
+        }
         Ok((plan, Preparations { fitted, ..needs }))
     }
 
+    /// Without `renewed` services, the plan ends early if it finds some.
     async fn plan_changes(
         &self,
         stacks: &Stacks,
-        current: Current<'_>,
+        current: &Current<'_>,
         host: &HostEngine,
         loaded: &[ImageSource],
+        renewed: &BTreeSet<String>,
         context: Context<'_>,
     ) -> Result<(stack::Plan, Preparations), ClusterError> {
         let cancel = context.cancel;
@@ -395,9 +440,10 @@ impl Deployment {
                 .await?;
             }
         }
+        current.planned.get_or_init(|| pins::list_services(&project));
         Box::pin(networks::add_options(&mut project, access, self.restoration.is_some(), cancel))
             .await?;
-        warnings.extend(self.plan_routes(&mut project, &current, &mut needs)?);
+        warnings.extend(self.plan_routes(&mut project, current, &mut needs)?);
         let has_file = self.options.checkout.is_some();
         warnings.extend(scheduler::describe_obstacle(
             &project,
@@ -407,20 +453,21 @@ impl Deployment {
         ));
         let (built, builds) =
             Box::pin(build::find_built(&self.builds, host, Some(access), cancel)).await?;
-        let images = Box::pin(self.choose_images(&current, host, &built, loaded, cancel)).await?;
+        let images = Box::pin(self.choose_images(current, host, &built, loaded, cancel)).await?;
         warnings.extend(images.warnings);
         needs.unanswered.extend(images.unanswered);
-        if self.plan_safeguards(&mut project, &current) {
-            Box::pin(self.limit_logs(&mut project, &current, cancel)).await?;
+        if self.plan_safeguards(&mut project, current) {
+            Box::pin(self.limit_logs(&mut project, current, cancel)).await?;
         }
         let choices = images.choices;
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);
-        Box::pin(self.plan_pins(&mut project, &current, &mut needs, &mut warnings, cancel)).await?;
-        let checks = self.plan_health_checks(&mut project, &current, &choices, &mut needs, cancel);
+        let placed = self.place_data(&mut project, current, &choices, renewed, &mut needs, cancel);
+        warnings.extend(Box::pin(placed).await?);
+        let checks = self.plan_health_checks(&mut project, current, &choices, &mut needs, cancel);
         warnings.extend(Box::pin(checks).await?);
-        Box::pin(self.plan_own_stack(&mut project, &current, &mut needs, cancel)).await?;
-        Box::pin(self.check_new_entrances(&current, &needs, cancel)).await?;
+        Box::pin(self.plan_own_stack(&mut project, current, &mut needs, cancel)).await?;
+        Box::pin(self.check_new_entrances(current, &needs, cancel)).await?;
         // A later entry of a service replaces an earlier one.
         let pulled =
             self.workflow.always_pulled.iter().map(|name| (name.clone(), LocalImage::Pushed));
@@ -431,26 +478,33 @@ impl Deployment {
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
         Box::pin(networks::check_names(&plan, access, cancel)).await?;
         plan.restart_dependents(&self.workflow);
+        if renewed.is_empty() {
+            needs.renewed =
+                Box::pin(self.list_renewed(&plan, &project, current, &choices, cancel)).await?;
+            if !needs.renewed.is_empty() {
+                return Ok((plan, needs));
+            }
+        }
         Box::pin(self.respect_revisions(&mut plan, access, cancel)).await?;
-        Box::pin(self.plan_credentials(&mut plan, &current, cancel)).await?;
-        let desired = pins::list_desired(&project, Some(&current));
-        Box::pin(unreached::check_new_images(&desired, &plan, &current, cancel)).await?;
+        Box::pin(self.plan_credentials(&mut plan, current, cancel)).await?;
+        let desired = pins::list_desired(&project, Some(current));
+        Box::pin(unreached::check_new_images(&desired, &plan, current, cancel)).await?;
         needs.transfers =
             Box::pin(images::plan_transfers(&choices, &plan, access, &mut warnings, cancel))
                 .await?;
-        warnings.extend(self.plan_down_nodes(&desired, &current, &mut needs));
-        Box::pin(self.plan_handovers(&mut plan, &desired, &current, &mut needs, context)).await?;
-        needs.gaps = Box::pin(data::find_gaps(&project, &plan, &current, cancel)).await?;
-        let empty = self.plan_empty_volumes(&plan, &desired, &current, &mut needs, cancel);
-        warnings.extend(Box::pin(empty).await?);
+        warnings.extend(self.plan_down_nodes(&desired, current, &mut needs));
+        Box::pin(self.plan_handovers(&mut plan, &desired, current, &mut needs, context)).await?;
+        Box::pin(self.adopt_pruned(&plan, current, &mut needs, cancel)).await?;
+        let changed = data::list_changed(&plan).collect();
+        warnings.extend(
+            Box::pin(self.review_data(&changed, &desired, current, &mut needs, cancel)).await?,
+        );
         if let Some((cluster, checkout)) =
             access.cluster.as_ref().zip(self.options.checkout.as_ref())
         {
             let risks = checkout.list_risks(cluster, &project.stack, Some(&plan), cancel);
             needs.risks.extend(Box::pin(risks).await?);
         }
-        // Those that a pin would close are in `unpinned`.
-        warnings.extend(needs.gaps.iter().filter(|gap| !gap.lacks_pin).map(ToString::to_string));
         warnings.extend(needs.unanswered.iter().cloned());
         plan.warnings.extend(warnings);
         Ok((plan, Preparations { builds, ..needs }))

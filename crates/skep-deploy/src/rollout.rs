@@ -10,6 +10,7 @@
 mod attempt;
 mod change;
 mod routes;
+mod spared;
 
 use std::{
     collections::BTreeSet,
@@ -43,7 +44,7 @@ use crate::{
     backups::BACKUP_STACK,
     deployment::{
         Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
-        remove_expired_images, warn_of_new_anonymous_volumes,
+        remove_expired_images,
     },
     earlier_releases::exclude_earlier_releases,
     images::{ImageSource, ImageTransfer},
@@ -112,6 +113,8 @@ struct Progress {
     unsettled: Vec<Id>,
     /// The services that have not converged, or that the proxy does not reach; `None` until the wait has a result.
     broken: Option<BTreeSet<String>>,
+    /// The service whose failure has kept its dependents unchanged.
+    failed_dependency: Option<String>,
     /// Whether only a part of the objects could be applied, or the stack that takes over a host name has failed.
     is_aborted: bool,
     has_requested_routes: bool,
@@ -137,6 +140,9 @@ impl Rollout {
     ) -> Result<Arc<Self>, ClusterError> {
         let (plan, mut needs) =
             Box::pin(deployment.plan(stacks, access, host, loaded, context)).await?;
+        let changes = Vec::from_iter(plan.steps.iter().filter_map(StackChange::of_object));
+        let is_upkeep = !changes.is_empty() && changes.iter().all(StackChange::only_protects_data);
+        needs.pins.iter_mut().for_each(|pin| pin.is_upkeep = is_upkeep);
         Ok(Arc::new(Self {
             deployment: needs.fitted.take().map_or_else(|| deployment.clone(), |fitted| *fitted),
             stacks: stacks.clone(),
@@ -171,8 +177,13 @@ impl Rollout {
                 change.is_upkeep = change.follows_from_release(&self.plan);
             }
         }
+        for change in &mut changes {
+            change.is_upkeep |= change.only_protects_data();
+        }
         if !changes.is_empty() {
-            changes.extend(self.needs.handovers.iter().map(StackChange::of_note));
+            changes.extend(
+                self.needs.handovers.iter().chain(&self.needs.notes).map(StackChange::of_note),
+            );
             changes.extend(self.needs.gaps.iter().map(|gap| StackChange::of_note(&gap.effect)));
         }
         changes.extend(self.needs.unanswered.iter().map(StackChange::of_note));
@@ -192,7 +203,11 @@ impl Rollout {
 
     /// Passes on the warnings of the plan, and the plan itself.
     pub fn announce(self: &Arc<Self>, observer: RolloutObserver<'_>, events: &Events) {
-        self.plan.warnings.iter().for_each(|text| events.warn("", text.trim_end()));
+        self.plan
+            .warnings
+            .iter()
+            .chain(&self.needs.notes)
+            .for_each(|text| events.warn("", text.trim_end()));
         observer(RolloutEvent::Planned(self));
     }
 
@@ -254,6 +269,7 @@ impl Rollout {
         if let Err(error @ StackError::Dependency { short, .. }) = &applied {
             warn(error.to_string());
             self.progress().updated.retain(|name| *name != short.service);
+            self.progress().failed_dependency = Some(short.service.clone());
             return Err(ClusterError::NotConverged(short.clone()));
         }
         let mut deployed = applied?;
@@ -283,7 +299,6 @@ impl Rollout {
         let is_fatal = |name: &str| self.can_roll_back() && self.fails_with(name);
         let broken =
             Box::pin(self.stacks.services().converge_until(&unsettled, &is_fatal, waiting)).await?;
-        warn_of_new_anonymous_volumes(&self.access, &self.plan, &self.needs, context).await;
         self.progress().updated.retain(|name| broken.iter().all(|one| one.service != *name));
         self.note_broken(broken)
     }

@@ -48,6 +48,8 @@ pub struct Options {
     pub command_line: String,
     /// Whether the command deletes or replaces something of its cluster.
     pub deletes: bool,
+    /// Whether services may start without data that they had.
+    pub accepts_data_loss: bool,
     /// Whether a machine's name may belong to any cluster, as for docker-machine, which has none.
     pub ignores_clusters: bool,
 }
@@ -107,7 +109,8 @@ impl Selection {
 
     /// The consent of a command that names what it changes, and so asks nothing more.
     pub fn consent(&self) -> Consent {
-        Consent::given().named(self.typed_name().is_some())
+        let consent = Consent::given().named(self.typed_name().is_some());
+        consent.accepting_data_loss(self.options.accepts_data_loss)
     }
 
     /// The variables and the home directory, for the files that a cluster file names.

@@ -29,7 +29,7 @@ use skep_access::{
     state::readiness::{NodeWait, Obstacle},
 };
 use skep_context::{Context, Polled, deadline_after, poll_for, scaled};
-use skep_data::volumes::warn_of_ending_tasks;
+use skep_data::volumes::protect_ending_tasks;
 use skep_guest::certificate::restart_engine;
 use skep_model::{MachineName, Reason};
 use skep_swarm::{Expected, SwarmError};
@@ -80,7 +80,7 @@ pub async fn engines(
 ) -> Result<Vec<Answer<()>>, ClusterError> {
     let machines = cluster.machines(names)?;
     let how = RestartOptions { drain, certain: true };
-    warn_of_ending_tasks(cluster, names, context).await;
+    protect_ending_tasks(cluster, names, context).await?;
     in_order(cluster, &machines, how, context, async |machine| {
         let guest = cluster.guest(machine, context.cancel).await?;
         let step = context.events.step(&machine.name, "restarting the engine");

@@ -127,6 +127,26 @@ pub enum Advice {
 
     /// Show the tasks of a service.
     ShowTasks,
+    /// Restart a service, which gives its anonymous volumes names, or call them scratch.
+    KeepVolumes(String),
+    /// Pin a service to the copy of its data on one node, and restart it.
+    ChooseCopy {
+        /// The label of the pin, with its value.
+        label: String,
+        /// One of the nodes with a copy.
+        node: String,
+        /// The service.
+        service: String,
+    },
+    /// Add the directories of a service to the backups, or exclude them.
+    SaveDirectories {
+        /// The label that lists them, quoted for a shell.
+        label: String,
+        /// The service.
+        service: String,
+    },
+    /// Mount the disk of a missing directory, or restore it. Its path is quoted for a shell.
+    RestoreDirectory(String),
     /// Remove a service.
     RemoveService(String),
     /// Remove a stack, or rename the conflicting object.

@@ -27,6 +27,8 @@ pub enum ReadingKind {
     Backup,
     /// Copies of volumes that their services have left behind.
     StrayData,
+    /// Data that has no name, no single copy or no backup, or that was deleted.
+    UnkeptData,
     /// Machines whose upgrade has not ended, and services whose placement it still limits.
     UnfinishedUpgrade,
     /// Volumes whose move has not ended.
@@ -88,6 +90,7 @@ impl ReadingKind {
             Self::ServicesLackingTasks => "lacking-tasks",
             Self::Backup => "backup",
             Self::StrayData => "stray-data",
+            Self::UnkeptData => "unkept-data",
             Self::UnfinishedUpgrade => "unfinished-upgrade",
             Self::UnfinishedMove => "unfinished-move",
             Self::UnfinishedRecovery => "unfinished-recovery",

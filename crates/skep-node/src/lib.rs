@@ -18,6 +18,7 @@
 //! | [`backup`] | a scheduled job, and a task on each node | takes off-site backups with restic |
 //! | [`alerts`] | a task on each node | watches the cluster, and sends messages |
 //! | [`judge`] | that task, and skep itself | decides whether a service, a job, a site or a disk is healthy |
+//! | [`storage`] | the backup job, and skep itself | decides whether a mount is data |
 //!
 //! The feature `program` adds the code that only runs on nodes. `docs/internals/design/0024-the-nodes-run-one-program.md`
 //! describes how the program gets there.
@@ -33,10 +34,11 @@ pub mod backup;
 pub mod health;
 pub mod judge;
 pub mod schedule;
+pub mod storage;
 
 /// Only a higher revision replaces the program on a node, so each change of its behavior must raise this number. Stored
 /// services of all earlier revisions start the new program, so it must still accept their arguments.
-pub const REVISION: u32 = 2;
+pub const REVISION: u32 = 3;
 
 /// The directory of a node that has the program.
 pub const NODE_DIRECTORY: &str = "/var/lib/skep-node";

@@ -42,6 +42,7 @@ use skep_model::{EngineVersion, MachineName};
 use skep_service::{
     pins::{MOVING, format_label},
     routes::is_entrance_volume,
+    writers::describe_source,
 };
 use skep_spec::{ClusterSpec, Nodes, file::Node};
 use tokio::io::{DuplexStream, duplex, sink};
@@ -427,7 +428,8 @@ impl Backup {
         for ((machine, name), labels) in staged {
             let machine = cluster.machine(machine)?;
             let files = VolumeFiles::of_machine(cluster, machine, name, context.cancel).await?;
-            let step = context.events.step(&machine.name, format!("restoring volume {name}"));
+            let step =
+                context.events.step(&machine.name, format!("restoring {}", describe_source(name)));
             step.end_with(files.commit(labels, context).await)?;
         }
         Ok(())

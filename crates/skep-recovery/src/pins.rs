@@ -13,7 +13,9 @@ use skep_engine::EngineError;
 use skep_model::MachineName;
 use skep_service::{
     api::Volume,
-    pins::{HERE, LABEL_PREFIX, MOVING, format_label, group_volumes},
+    pins::{HERE, MOVING, format_label, group_volumes, read_label},
+    routes::is_entrance_volume,
+    storage::is_path,
 };
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
@@ -56,7 +58,7 @@ pub(super) async fn read_disks(
         (machine.name.clone(), volumes)
     });
     let mut disks: Disks = join_all(each).await.into_iter().collect();
-    let copied = list_pins(labels).into_keys().map(|volume| list_holders(&disks, volume));
+    let copied = list_pins(labels).into_keys().map(|volume| list_holders(&disks, &volume));
     let holders: BTreeSet<_> = copied.filter(|holders| holders.len() > 1).flatten().collect();
     for name in holders {
         // Without sizes, every copy counts as having data, so no pin moves.
@@ -68,12 +70,12 @@ pub(super) async fn read_disks(
 }
 
 /// Returns the node of each pinned volume: the source of a move until the target has the data.
-pub(crate) fn list_pins(labels: &NodeLabels) -> BTreeMap<&str, &NodeId> {
+pub(crate) fn list_pins(labels: &NodeLabels) -> BTreeMap<String, &NodeId> {
     let mut pins = BTreeMap::new();
     for wanted in [MOVING, HERE] {
         for (node, labels) in labels {
             let own = labels.iter().filter(|(_, value)| *value == wanted);
-            let volumes = own.filter_map(|(key, _)| key.strip_prefix(LABEL_PREFIX));
+            let volumes = own.filter_map(|(key, _)| read_label(key));
             pins.extend(volumes.map(|volume| (volume, node)));
         }
     }
@@ -89,6 +91,10 @@ fn list_holders(disks: &Disks, volume: &str) -> Vec<MachineName> {
     holders.map(|(name, _)| name.clone()).collect()
 }
 
+fn has_volume(disks: &Disks, machine: &MachineName, volume: &str) -> bool {
+    disks.get(machine).into_iter().flatten().any(|volumes| volumes.contains_key(volume))
+}
+
 /// Compares all pins but those of the volumes that are `restored` with them.
 pub(super) fn compare_pins(
     labels: &NodeLabels,
@@ -99,7 +105,12 @@ pub(super) fn compare_pins(
     let mut found = Corrections::default();
     let silent = disks.iter().filter(|(_, volumes)| volumes.is_none());
     let silent: Vec<_> = silent.map(|(name, _)| name.clone()).collect();
-    for (volume, node) in list_pins(labels).into_iter().filter(|pin| !restored.contains(pin.0)) {
+    for (volume, node) in list_pins(labels) {
+        let volume = volume.as_str();
+        // skep never moves a directory, and no task starts while it is missing.
+        if restored.contains(volume) || is_path(volume) {
+            continue;
+        }
         let mut holders = list_holders(disks, volume);
         let pinned = match successors.get(node) {
             Some(pinned) if pinned.as_ref().is_none_or(|name| !silent.contains(name)) => pinned,
@@ -119,10 +130,10 @@ pub(super) fn compare_pins(
         }
         let had = pinned.as_ref().map_or("its node", MachineName::as_str);
         match &holders[..] {
-            [] if silent.is_empty() && pinned.is_some() => {
-                let text = format!("no machine has data of volume {volume}");
-                found.doubts.push((text, "its services start with an empty one"));
-            }
+            // The proxy orders its certificates again, and an empty volume has nothing to lose.
+            [] if pinned.as_ref().is_some_and(|name| {
+                silent.is_empty() && (is_entrance_volume(volume) || has_volume(disks, name, volume))
+            }) => {}
             [holder] => {
                 found.remove_pin(labels, volume);
                 let is_its_node = |id: &&NodeId| {
@@ -228,6 +239,8 @@ mod tests {
             let told = format!("volume db is not on a, but may be on {others}");
             assert_eq!(compare(HERE, sizes), (String::new(), told));
         }
+        let told = "no machine has data of volume db".into();
+        assert_eq!(compare(HERE, [ABSENT; 3]), (String::new(), told));
     }
 
     #[test]
@@ -235,7 +248,7 @@ mod tests {
         for (sizes, told) in [
             ([9, ABSENT, SILENT], ""),
             ([9, 9, 0], "volume db is pinned to a, and is also on b"),
-            ([ABSENT; 3], "no machine has data of volume db"),
+            ([0, ABSENT, ABSENT], ""),
             ([SILENT, 9, ABSENT], "volume db is pinned to a node that was not checked"),
         ] {
             assert_eq!(compare(HERE, sizes), ("a".into(), told.into()));

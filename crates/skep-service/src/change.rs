@@ -12,6 +12,9 @@ use crate::{
 /// The label with the image of a service's previous version, whose own name for it has moved to another one.
 pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
 
+/// The label of a service whose update settings skep has chosen for one quick update.
+pub(crate) const QUICK_LABEL: &str = "skep.quick-update";
+
 /// The lists of a container's files, each with the key of an object's name, and the object's kind.
 const FILES: [(&str, &str, &str); 2] =
     [("Secrets", "SecretName", "secret"), ("Configs", "ConfigName", "config")];

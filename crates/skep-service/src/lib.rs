@@ -42,6 +42,7 @@ pub mod follow;
 pub mod health;
 pub mod inspect;
 mod job_labels;
+pub mod kept;
 mod kind;
 mod list;
 pub mod logs;
@@ -85,6 +86,7 @@ pub use loss::{LossError, NodeLoss};
 pub use skep_api as api;
 #[doc(hidden)]
 pub use skep_node::OWN_STACKS;
+pub use skep_node::storage;
 
 /// Operations on services, through one manager's engine.
 #[derive(Debug, Clone)]
@@ -92,6 +94,7 @@ pub struct Services {
     engine: Engine,
     swapping: spec::Swapping,
     is_unconfined: bool,
+    data_edit: Arc<kept::DataEdit>,
     /// Set by [`Services::watching`].
     overview: Option<Arc<Mutex<converge::Overview>>>,
     /// Set by [`Services::with_node_engines`].
@@ -105,6 +108,7 @@ impl Services {
             engine: engine.clone(),
             swapping: spec::Swapping::default(),
             is_unconfined: false,
+            data_edit: Arc::default(),
             overview: None,
             node_engines: Arc::default(),
         }
@@ -114,6 +118,12 @@ impl Services {
     #[must_use]
     pub fn with_swapping(self, swapping: spec::Swapping) -> Self {
         Self { swapping, ..self }
+    }
+
+    /// Applies an edit to every service that is created or updated through the result.
+    #[must_use]
+    pub fn with_data_edit(self, edit: kept::DataEdit) -> Self {
+        Self { data_edit: edit.into(), ..self }
     }
 
     /// The same client, whose new services SELinux does not confine. A confined container cannot use the engine's socket.

@@ -64,6 +64,7 @@ impl Services {
         let resolved = self.resolve(&service.options, &none, cancel).await?;
         let mut spec = service.spec(&resolved)?;
         self.swapping.write(&mut spec);
+        self.data_edit.apply(&mut spec);
         if self.is_unconfined {
             spec["TaskTemplate"]["ContainerSpec"]["Privileges"]["SELinuxContext"]["Disable"] =
                 true.into();
@@ -212,14 +213,27 @@ impl Services {
         // Swarm's own rollback would start a run of a scheduled job.
         let of_job = found.get("PreviousSpec").filter(|spec| has_schedule(spec)).cloned();
         if let Some(previous) = crate::rollback::correct_previous_spec(found).or(of_job) {
-            let mut restore = |spec: &mut Value| {
-                spec.clone_from(&previous);
-                Ok(())
-            };
-            return self.change(service, &mut restore, cancel).await;
+            return self.replace_spec(service, &previous, cancel).await;
         }
         let query = [("rollback", "previous")];
         self.post_in_sequence(service, &query, &mut |_| Ok(()), cancel).await
+    }
+
+    /// Gives a service the JSON of a `ServiceSpec`.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`], [`ServiceError::OutOfSequence`].
+    pub async fn replace_spec(
+        &self,
+        service: &Id,
+        new: &Value,
+        cancel: &CancellationToken,
+    ) -> Result<Made, ServiceError> {
+        let mut replace = |spec: &mut Value| {
+            spec.clone_from(new);
+            Ok(())
+        };
+        self.change(service, &mut replace, cancel).await
     }
 
     /// Removes a service with its tasks.
@@ -247,6 +261,7 @@ impl Services {
             let RawService { version, mut spec } = self.fetch_raw(service, cancel).await?;
             let old = spec.clone();
             change(&mut spec)?;
+            self.data_edit.apply(&mut spec);
             let warning =
                 Box::pin(self.prepare_job_update(service, &old, &mut spec, cancel)).await?;
             match self.post_update(service, version, query, &spec, cancel).await {

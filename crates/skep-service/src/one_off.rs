@@ -14,7 +14,7 @@ use crate::{
     converge::{Convergence, Shortfall, may_pass},
     job_labels::RUN_LABEL,
     logs::{LogItem, LogQuery, Stream},
-    pins::list_local_volumes,
+    pins::list_sources,
     readiness::NODE_DIRECTORY,
 };
 
@@ -74,7 +74,7 @@ impl Services {
         cancel: &CancellationToken,
     ) -> Result<Id, ServiceError> {
         let mut spec = derive_spec(&self.inspect(&service.id, cancel).await?["Spec"], one_off);
-        if !list_local_volumes(&service.spec).is_empty()
+        if !list_sources(&service.spec).is_empty()
             && let Some(running) = self.running(service.id.as_str(), cancel).await?
         {
             spec["TaskTemplate"]["Placement"] =

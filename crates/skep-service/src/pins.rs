@@ -1,4 +1,4 @@
-//! Keeps services on the nodes that have their local volumes.
+//! Keeps services on the nodes that have their data. Here, a directory of a node counts as a volume whose name is its path.
 //!
 //! The node with the data of the volume `db` has the label `skep.volume.db=here`, and the services have a constraint for
 //! it. A move changes only labels, so no rollback of a service leads to an old copy.
@@ -8,6 +8,7 @@ mod hold;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+pub use skep_node::storage::{format_pin as format_label, read_pin as read_label};
 use tokio_util::sync::CancellationToken;
 
 pub use self::hold::is_held;
@@ -18,6 +19,7 @@ use crate::{
     },
     job_labels::{is_any_job, is_one_off},
     placement::{Obstacle, evaluate_nodes},
+    storage::{UNPINNED_LABEL, is_path, list_data},
 };
 
 /// The beginning of the labels. The volume's name follows.
@@ -29,26 +31,31 @@ pub const HERE: &str = "here";
 /// Its value while the data is copied to another node. No task runs then.
 pub const MOVING: &str = "moving";
 
-/// Returns the node label for a volume.
-pub fn format_label(volume: &str) -> String {
-    format!("{LABEL_PREFIX}{volume}")
-}
-
 /// Returns the volumes that are pinned to the node with these labels, also those that are being moved.
 #[doc(hidden)]
-pub fn list_pinned_volumes(labels: &BTreeMap<String, String>) -> Vec<&str> {
-    labels.keys().filter_map(|label| label.strip_prefix(LABEL_PREFIX)).collect()
+pub fn list_pinned_volumes(labels: &BTreeMap<String, String>) -> Vec<String> {
+    labels.keys().filter_map(|label| read_label(label)).collect()
 }
 
 /// Returns the constraint of the services that only run where a volume's data is.
 #[doc(hidden)]
 pub fn format_constraint(volume: &str) -> String {
-    format!("node.labels.{LABEL_PREFIX}{volume}=={HERE}")
+    format!("node.labels.{}=={HERE}", format_label(volume))
 }
 
 /// Whether a service only runs where a volume's data is.
 pub fn is_pinned(spec: &ServiceSpec, volume: &str) -> bool {
     spec.task_template.placement.constraints.contains(&format_constraint(volume))
+}
+
+/// Whether a service has any pin.
+pub fn has_pin(spec: &ServiceSpec) -> bool {
+    spec.task_template.placement.constraints.iter().any(|one| one.contains(LABEL_PREFIX))
+}
+
+/// Whether the user has said that a service gets no pin.
+pub fn declines_pins(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(UNPINNED_LABEL)
 }
 
 /// Adds the constraint for a volume to a `ServiceSpec`.
@@ -71,32 +78,42 @@ pub fn remove_constraints(spec: &mut Value) -> bool {
     had_any
 }
 
-fn list_volume_mounts(spec: &ServiceSpec) -> impl Iterator<Item = Mount<'_>> {
-    spec.task_template.container_spec.mounts().filter(Mount::is_named_volume)
+/// Removes the constraint for a volume from a `ServiceSpec`.
+pub fn remove_constraint(spec: &mut Value, volume: &str) {
+    let old = format_constraint(volume);
+    let constraints = raw_spec::read_placement(spec).constraints;
+    if constraints.contains(&old) {
+        raw_spec::set_constraints(spec, constraints.into_iter().filter(|one| *one != old));
+    }
 }
 
 /// Whether a service mounts a volume. A template in a name, such as `data-{{.Task.Slot}}`, matches any text.
 pub fn uses_volume(spec: &ServiceSpec, volume: &str) -> bool {
-    list_volume_mounts(spec).any(|Mount { source: name, .. }| {
-        match (name.split_once("{{"), name.rsplit_once("}}")) {
-            (Some((begin, _)), Some((_, end))) => {
-                volume.starts_with(begin) && volume.ends_with(end)
-            }
-            _ => name == volume,
-        }
+    let mounts = spec.task_template.container_spec.mounts();
+    let mut alike = mounts.filter(|mount| is_path(mount.source) == is_path(volume));
+    alike.any(|Mount { source: name, .. }| match (name.split_once("{{"), name.rsplit_once("}}")) {
+        (Some((begin, _)), Some((_, end))) => volume.starts_with(begin) && volume.ends_with(end),
+        _ => name == volume,
     })
 }
 
 /// Returns the named volumes of a service whose data is on one node, without those whose names are templates.
 pub fn list_local_volumes(spec: &ServiceSpec) -> BTreeSet<String> {
-    let local =
-        list_volume_mounts(spec).filter(|mount| mount.is_local() && !mount.source.contains("{{"));
-    local.map(|mount| mount.source.to_owned()).collect()
+    let local = list_data(spec).filter(|mount| mount.is_named_volume() && mount.is_local());
+    local.map(|mount| mount.source.to_owned()).filter(|name| !name.contains("{{")).collect()
+}
+
+/// Returns all data of a service that a pin can name: its volumes, devices and directories.
+pub fn list_sources(spec: &ServiceSpec) -> BTreeSet<String> {
+    list_data(spec)
+        .map(|mount| mount.source.to_owned())
+        .filter(|name| !name.contains("{{"))
+        .collect()
 }
 
 /// Whether the tasks of a service have named volumes on their nodes.
 pub fn has_local_data(spec: &ServiceSpec) -> bool {
-    list_volume_mounts(spec).any(|mount| mount.is_local())
+    list_data(spec).any(|mount| mount.is_named_volume() && mount.is_local())
 }
 
 /// Volumes that must be on one node, with the services that connect them.
@@ -107,20 +124,29 @@ pub struct VolumeGroup {
     pub services: Vec<Service>,
 }
 
-/// Groups the local volumes of services that have at most one task, or are pinned. Volumes that are `remote` have another
-/// driver on the nodes. One-off commands are in no group, because a new pin could repeat them.
+/// Groups the data of services, without the sources that are `remote`. Global services are in no group. Nor are one-off
+/// commands, which a new pin could repeat, and replicas that decline pins, or whose volumes no service writes to.
 pub fn group_volumes(services: &[Service], remote: &BTreeSet<String>) -> Vec<VolumeGroup> {
+    let is_global = |one: &&Service| matches!(one.spec.mode, Mode::Global {} | Mode::GlobalJob {});
+    let placed = services.iter().filter(|one| !is_one_off(&one.spec) && !is_global(one));
+    let data = placed.clone().flat_map(|one| list_data(&one.spec));
+    let written = BTreeSet::from_iter(data.filter(|one| one.is_writable).map(|one| one.source));
     let mut groups: Vec<VolumeGroup> = Vec::new();
-    for service in services.iter().filter(|one| !is_one_off(&one.spec)) {
-        let tasks = match service.spec.mode {
+    for service @ Service { spec, .. } in placed {
+        let tasks = match spec.mode {
             Mode::Replicated { replicas } => replicas.unwrap_or(1),
             Mode::ReplicatedJob { max_concurrent, .. } => max_concurrent.unwrap_or(1),
             Mode::Global {} | Mode::GlobalJob {} => continue,
         };
-        let volumes = &list_local_volumes(&service.spec) - remote;
-        if volumes.is_empty()
-            || tasks > 1 && !volumes.iter().any(|one| is_pinned(&service.spec, one))
-        {
+        let mut volumes = list_sources(spec);
+        // A service that only reads a directory must follow the one that writes to it.
+        let read = spec.task_template.container_spec.mounts().filter(|one| !one.is_writable);
+        let read = read.map(|one| one.source).filter(|one| is_path(one) && written.contains(one));
+        volumes.extend(read.map(String::from));
+        let volumes = &volumes - remote;
+        let may_spread =
+            declines_pins(spec) || volumes.iter().all(|volume| !written.contains(volume.as_str()));
+        if volumes.is_empty() || tasks > 1 && may_spread && !has_pin(spec) {
             continue;
         }
         let mut group = VolumeGroup { volumes: volumes.clone(), services: vec![service.clone()] };
@@ -134,6 +160,25 @@ pub fn group_volumes(services: &[Service], remote: &BTreeSet<String>) -> Vec<Vol
 }
 
 impl VolumeGroup {
+    /// Returns those of its volumes that a service mounts.
+    pub fn list_mounted<'s>(&'s self, spec: &'s ServiceSpec) -> impl Iterator<Item = &'s String> {
+        self.volumes.iter().filter(|volume| uses_volume(spec, volume))
+    }
+
+    /// Returns whether its data has no pin on any of `nodes`, and the user wants none.
+    pub fn stays_unpinned(&self, nodes: &[Node]) -> bool {
+        let is_labeled = |volume: &String| {
+            nodes.iter().any(|node| node.labels.contains_key(&format_label(volume)))
+        };
+        self.services.iter().all(|one| declines_pins(&one.spec))
+            && !self.volumes.iter().any(is_labeled)
+    }
+
+    /// `shop_db, shop_web`
+    pub fn format_services(&self) -> String {
+        Vec::from_iter(self.services.iter().map(|one| one.spec.name.as_str())).join(", ")
+    }
+
     /// Returns the nodes that have its data: for each volume, the one with its label, else those of the running tasks, else
     /// that of the last task that has run, else all with a copy. `copies` are the nodes of each volume.
     pub fn locate<'n>(
@@ -205,6 +250,11 @@ impl VolumeGroup {
                 .flat_map(|site| site.obstacles)
         });
         obstacles.collect()
+    }
+
+    /// Returns whether the constraints of one of its services exclude a node.
+    pub fn excludes(&self, node: &Node) -> bool {
+        self.list_obstacles(node, &[]).iter().any(|one| matches!(one, Obstacle::Constraint { .. }))
     }
 
     /// Returns the node that can run all its services, and has the fewest pinned volumes and tasks. Prefers workers.
@@ -295,7 +345,7 @@ impl Services {
         cancel: &CancellationToken,
     ) -> Result<(), ServiceError> {
         for Service { id, spec, .. } in &group.services {
-            let own = &list_local_volumes(spec) & &group.volumes;
+            let own = Vec::from_iter(group.list_mounted(spec));
             if !spec.mode.is_job() && !own.iter().all(|volume| is_pinned(spec, volume)) {
                 let mut pin = |spec: &mut Value| {
                     own.iter().for_each(|volume| add_constraint(spec, volume));

@@ -306,7 +306,7 @@ fn format_cpus(nano: i64) -> String {
 }
 
 /// Formats bytes with a suitable unit: `1.9 GiB`.
-fn format_bytes(bytes: i64) -> String {
+pub fn format_bytes(bytes: i64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut tenths, mut unit) = (i128::from(bytes) * 10, 0);
     while tenths >= 10_240 && unit + 1 < UNITS.len() {

@@ -42,6 +42,11 @@ impl Rollback {
     }
 }
 
+/// Returns the `ServiceSpec` that a rollback gives a service, from the service's JSON.
+pub fn read_previous_spec(service: &Value) -> Option<Value> {
+    correct_previous_spec(service.clone()).or_else(|| service.get("PreviousSpec").cloned())
+}
+
 /// Returns a service's previous specification with the image that it had, if that name means another one now.
 pub(crate) fn correct_previous_spec(mut service: Value) -> Option<Value> {
     let image = service["Spec"]["Labels"].get(PREVIOUS_IMAGE_LABEL)?.clone();

@@ -1,6 +1,6 @@
 //! Which services and tasks write to which data. Data is named by its source: a volume, or a directory of the node.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -8,6 +8,7 @@ pub use crate::job_labels::is_one_off;
 use crate::{
     api::{Mode, Mount, ServiceSpec, Task, TaskSpec, raw_spec},
     job_labels::{RULE_LABEL, is_scheduled},
+    storage::{is_path, is_system_path},
 };
 
 /// The label of a service that a deployment has stopped. Its value is the data that passes to a successor.
@@ -15,10 +16,6 @@ const STOP_LABEL: &str = "skep.stopped-for";
 
 /// No node satisfies this constraint. It stops a global service, which has no replicas.
 const STOP_CONSTRAINT: &str = "node.id==stopped";
-
-/// Services share these paths without keeping data there, and files often omit `:ro` for them.
-const SYSTEM_PATHS: [&str; 7] =
-    ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run", "/sys", "/var/run"];
 
 /// A named volume or a directory in a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,14 +29,27 @@ pub struct DataMount<'a> {
 /// Returns the mounts whose data outlasts a task.
 pub fn list_data_mounts(task: &TaskSpec) -> impl Iterator<Item = DataMount<'_>> {
     task.container_spec.mounts().filter_map(|Mount { source, target, is_writable, .. }| {
-        let is_system = SYSTEM_PATHS.iter().any(|path| Path::new(source).starts_with(path));
+        let is_system = is_path(source) && is_system_path(source);
         (!source.is_empty() && !is_system).then_some(DataMount { source, target, is_writable })
     })
 }
 
 /// Returns `volume shop_data` or `directory /srv/data`.
 pub fn describe_source(source: &str) -> String {
-    format!("{} {source}", if source.starts_with('/') { "directory" } else { "volume" })
+    format!("{} {source}", name_kind(source))
+}
+
+/// Returns `volume` or `directory`.
+pub fn name_kind(source: &str) -> &'static str {
+    if is_path(source) { "directory" } else { "volume" }
+}
+
+/// Returns `volume shop_data, shop_logs and directory /srv/data`.
+pub fn describe_sources<'s>(sources: impl IntoIterator<Item = &'s String>) -> String {
+    let all = sources.into_iter().map(String::as_str);
+    let (paths, names): (Vec<_>, Vec<_>) = all.partition(|source| is_path(source));
+    let lists = [names, paths].into_iter().filter(|list| !list.is_empty());
+    Vec::from_iter(lists.map(|list| describe_source(&list.join(", ")))).join(" and ")
 }
 
 /// Returns whether a deployment has stopped a service for a successor.

@@ -74,6 +74,8 @@ pub struct ClusterSpec {
     pub remove_failed: bool,
     /// Whether existing hosts that the swarm lists as down are left out, instead of failing the change.
     pub skips_down_hosts: bool,
+    /// Whether services may start without data that they had. Otherwise such a change is refused.
+    pub accepts_data_loss: bool,
     /// A `known_hosts` file with the keys of existing hosts. Without one, a new host is trusted at first sight.
     pub known_hosts: Option<PathBuf>,
     /// Whether deletions need the cluster's name from now on.

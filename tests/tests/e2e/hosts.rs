@@ -177,7 +177,8 @@ fn in_a_file(lab: &Lab, host: &Host) {
     nodes.sort_unstable();
     assert_eq!(nodes, ["box Ready Leader", "inside Ready "]);
     a_lost_record_is_rebuilt(lab, || skep(&["up", "-f", &file]));
-    skep(&["down"]).succeeds();
+    skep(&["down"]).exits(3).says("runs on existing hosts");
+    skep(&["down", "--yes"]).succeeds();
 }
 
 pub(crate) fn a_hardened_host_is_reached_as_ssh_reaches_it() {

@@ -30,6 +30,7 @@ pub enum Node {
     Ps(service::NodePsArgs),
     /// Change a node's availability, role or labels
     #[command(arg = super::total_timeout())]
+    #[command(arg = super::typed::accept_data_loss())]
     Update {
         /// Node
         node: String,
@@ -53,6 +54,7 @@ pub enum Node {
     },
     /// Move tasks to other nodes and accept no new ones
     #[command(mut_arg("force", |force| force.help("Drain even if images cannot be copied to other nodes")))]
+    #[command(arg = super::typed::accept_data_loss())]
     Drain(DrainArgs),
     /// Accept tasks again
     #[command(mut_arg("force", |force| force.hide(true)))]
@@ -110,7 +112,7 @@ pub struct DrainArgs {
     pub wait: bool,
     /// Move local volumes with their services
     ///
-    /// For services with one task, which stop meanwhile. Implies --wait.
+    /// The services stop meanwhile. Implies --wait.
     #[arg(long)]
     pub move_volumes: bool,
     /// Timeout for --wait

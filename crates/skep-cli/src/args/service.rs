@@ -30,12 +30,18 @@ pub enum Service {
     /// List the tasks of services
     Ps(PsArgs),
     /// Change the number of replicas
+    #[command(arg = super::typed::accept_data_loss())]
     Scale(ScaleArgs),
     /// Update a service
+    #[command(arg = super::typed::accept_data_loss())]
+    #[command(arg = super::typed::confirm_rollback())]
     Update(Box<UpdateArgs>),
     /// Roll back a service
+    #[command(arg = super::typed::accept_data_loss())]
+    #[command(arg = super::typed::confirm_rollback())]
     Rollback(RollbackArgs),
     /// Replace the tasks of services
+    #[command(arg = super::typed::accept_data_loss())]
     Restart(ServicesArgs),
     /// Spread a service's tasks evenly across nodes
     Rebalance(ServicesArgs),

@@ -16,6 +16,7 @@ use super::{
 pub enum Stack {
     /// Create or update a stack
     #[command(visible_alias = "up")]
+    #[command(arg = super::typed::accept_data_loss())]
     Deploy(Box<DeployArgs>),
     /// Print the merged Compose file
     Config {
@@ -67,6 +68,8 @@ pub enum Stack {
         listing: Listing,
     },
     /// Return a stack to the last version that worked
+    #[command(arg = super::typed::accept_data_loss())]
+    #[command(arg = super::typed::confirm_rollback())]
     Rollback {
         /// Stack [default: that of skep.toml]
         stack: Option<String>,
@@ -119,16 +122,14 @@ pub struct DeployArgs {
     pub prune: bool,
     /// Allow a new writer of a volume beside an old one
     ///
-    /// By default, skep refuses to start a service on a volume to which an unpruned service or a Compose container still writes.
+    /// By default, skep refuses to start a service on a volume to which an unpruned service, a container or another stack writes.
     #[arg(long)]
     pub allow_second_writer: bool,
     /// Also build the services that have an image
     #[arg(long)]
     pub build: bool,
-    /// Keep services on the nodes of their local volumes
-    ///
-    /// For services with one task. Later deployments keep the pins.
-    #[arg(long)]
+    /// Keep services on the nodes of their data
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
     pub pin_volumes: bool,
     /// Send registry credentials to the nodes
     ///

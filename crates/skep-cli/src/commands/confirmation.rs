@@ -34,6 +34,22 @@ pub(super) async fn may_go(context: &Context, question: &str) -> Result<bool, Fa
     Ok(!io::stdin().is_terminal() || ask_yes_no(context, question).await?.unwrap_or_default())
 }
 
+/// Refuses a command that needs a confirmation, unless it can ask on a terminal. `subject` says what needs it.
+pub(super) fn require_terminal(subject: &str) -> Result<(), Failure> {
+    if io::stdin().is_terminal() {
+        return Ok(());
+    }
+    let text = format!("confirmation required, nothing was changed: {subject}");
+    Err(Failure::preflight(text).with_fix("use --yes in scripts"))
+}
+
+/// Shows the risks of a question, and fails unless the user confirms them on a terminal.
+pub(super) async fn confirm_risks(context: &Context, question: &Question) -> Result<bool, Failure> {
+    require_terminal(&question.risks.join("; "))?;
+    question.risks.iter().for_each(|risk| context.say(&format!("! {risk}")));
+    confirm_plan(context, false).await.map(|()| true)
+}
+
 /// Fails unless the user confirms the plan that was just shown, or has given `--yes`.
 pub(super) async fn confirm_plan(context: &Context, yes: bool) -> Result<(), Failure> {
     if !yes

@@ -4,12 +4,22 @@ use std::sync::{Mutex, PoisonError};
 
 use skep_cluster::{
     ClusterError,
-    change::Change,
+    change::{Change, Consent},
     plan::{ActionPlan, Operation},
 };
 
 use super::print_text;
 use crate::{args::DryRun, context::Context, failure::Failure};
+
+/// Returns the plan of a change, and refuses a loss of data as the change would.
+pub(super) async fn plan_with_consent<T>(
+    context: &Context,
+    change: &Change<'_, T>,
+) -> Result<ActionPlan, ClusterError> {
+    let plan = change.plan().await?;
+    context.selection.consent().check_losses(&plan.losses)?;
+    Ok(plan)
+}
 
 /// Executes a change and returns its result, or shows its plan and returns `None`.
 pub(super) async fn execute<T>(
@@ -29,12 +39,12 @@ pub(super) async fn execute_and_print<T>(
     line: impl Fn(&Operation, bool) -> Option<String> + Sync,
 ) -> Result<Option<T>, Failure> {
     if dry.dry_run {
-        return match change.plan().await {
+        return match plan_with_consent(context, &change).await {
             Ok(plan) => context.session().show_plan(&plan).map(|()| None),
             Err(error) => Err(context.explain(error).await),
         };
     }
-    let (ended, changed) = submit_and_print(context, change, line).await?;
+    let (ended, changed) = submit_and_print(change, context.selection.consent(), line).await?;
     match ended {
         Ok(result) => Ok(Some(result)),
         Err(error) => Err(Failure::partly(context.explain(error).await, changed)),
@@ -43,12 +53,12 @@ pub(super) async fn execute_and_print<T>(
 
 /// As [`execute_and_print`], for callers that word the error. Also returns the number of printed changes.
 pub(super) async fn submit_and_print<T>(
-    context: &Context,
     change: Change<'_, T>,
+    consent: Consent,
     line: impl Fn(&Operation, bool) -> Option<String> + Sync,
 ) -> Result<(Result<T, ClusterError>, usize), Failure> {
     let progress = Mutex::new((0, Ok(())));
-    let submitted = change.submit_with(context.selection.consent(), |operation, has_changed| {
+    let submitted = change.submit_with(consent, |operation, has_changed| {
         let Some(line) = line(operation, has_changed) else { return };
         let (changed, printed) = &mut *progress.lock().unwrap_or_else(PoisonError::into_inner);
         *changed += usize::from(has_changed);
@@ -72,7 +82,7 @@ pub(super) async fn plan_each<T>(
     let mut plans = Vec::<ActionPlan>::new();
     for (place, change) in changes.iter().enumerate() {
         let has_steps = plans.iter().any(|plan| !plan.steps.is_empty());
-        match change.plan().await {
+        match plan_with_consent(context, change).await {
             Ok(plan) => plans.push(plan),
             Err(error) if has_steps && !error.is_cancelled() => {
                 warn_of_failure(context, &describe(place, error));

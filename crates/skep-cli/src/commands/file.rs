@@ -168,6 +168,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
         spec.skips_down_hosts = args.skip_down_hosts;
         for deployment in &mut spec.deployments {
             deployment.options.allows_second_writer = args.allow_second_writer;
+            deployment.options.may_add_directories = true;
         }
         Ok(())
     };
@@ -176,8 +177,15 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     options.adjust = &adjust;
     let change = to_change(context, &found, (&home, &name), options, context.operation().timeout);
     let mut preview = preview_change(context, &found, (&home, &name), change).await?;
-    if preview.additional.iter().any(Operation::is_upkeep) {
+    let is_installed =
+        |one: &Operation| one.is_upkeep() && matches!(one, Operation::InstallHealthCheck(_));
+    if preview.additional.iter().any(is_installed) {
         context.say("note: the next `skep up` installs this release's node program, and replaces none of your tasks");
+    }
+    for stack in preview.list_protected_stacks() {
+        context.say(&format!(
+            "note: the next `skep up` pins and labels the data of stack {stack}, and replaces none of your tasks"
+        ));
     }
     for stack in preview.take_upkeep() {
         context.say(&format!(
@@ -190,6 +198,9 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
         context
             .events
             .warn("", Reason { text: format!("`skep up` refuses this plan: {text}"), advice });
+    }
+    if !preview.losses.is_empty() {
+        context.events.warn("", "`skep up` refuses this plan without --accept-data-loss");
     }
     match args.format {
         Format::Json => print_json_with(to_json(&preview))?,
@@ -284,7 +295,7 @@ pub(super) async fn deploy_file(
             change::apply_spec(home, name, spec, operation)
         }
     };
-    match change.execute().await {
+    match change.submit(context.selection.consent().named(true)).await {
         Ok(_) => Ok(()),
         Err(error) => Err(not_applied(context.session(), home, name, &rollouts, error).await),
     }
@@ -392,6 +403,8 @@ impl<'a> FileUp<'a> {
         spec.skips_down_hosts = self.args.skip_down_hosts;
         for deployment in &mut spec.deployments {
             deployment.options.allows_second_writer = self.args.allow_second_writer;
+            deployment.options.may_add_directories =
+                self.args.yes || std::io::IsTerminal::is_terminal(&std::io::stdin());
         }
         spec.remove_failed = !self.args.keep_failed;
         spec.qemu = self.of_flags.qemu.clone();
@@ -411,6 +424,7 @@ impl<'a> FileUp<'a> {
         let preview =
             preview_change(self.context, self.found, (self.home, self.name), change).await?;
         print_text(&describe_preview(&self.found.file, &preview))?;
+        self.context.selection.consent().check_losses(&preview.losses)?;
         let Some(Reason { text, advice }) = preview.refusal else { return Ok(()) };
         Err(Failure { fix: advice.map(|advice| *advice), ..Failure::preflight(text) })
     }

@@ -24,7 +24,7 @@ use skep_terminal::reports::lifecycle::{
 
 use super::{
     cert::read_certificates,
-    confirmation::{may_go, with_questions},
+    confirmation::{may_go, require_terminal, with_questions},
     dry_run, machine_options, print_lines, print_text,
 };
 use crate::{
@@ -94,6 +94,7 @@ fn to_spec(args: &Up) -> Result<ClusterSpec, Failure> {
     let mut spec = machine_options::to_spec(&args.machines)?;
     spec.replace_swarm = args.new_swarm;
     spec.skips_down_hosts = args.skip_down_hosts;
+    spec.accepts_data_loss = args.accept_data_loss;
     spec.remove_failed = !args.keep_failed;
     spec.engine_versions = args.engine_version.iter().cloned().collect();
     spec.registry = args.registry.then_some(true);
@@ -109,7 +110,8 @@ fn warn_of_quorum(context: &Context, args: &Up) {
 
 fn print_preview(context: &Context, preview: &Preview) -> Result<(), Failure> {
     preview.warnings.iter().for_each(|warning| context.events.warn("", warning.clone()));
-    print_text(&render_preview(preview, ""))
+    print_text(&render_preview(preview, ""))?;
+    Ok(context.selection.consent().check_losses(&preview.losses)?)
 }
 
 /// Submits a removal, after the `question` unless the command has `--yes`. Returns `None` if the user has declined.
@@ -159,7 +161,21 @@ async fn remove_services(context: &Context, args: &Down) -> Result<(), Failure> 
     dry_run::execute_and_print(context, args.dry, removal, line).await.map(drop)
 }
 
+/// Refuses to take existing hosts down without a terminal or `--yes`. A local cluster is for tests, and scripts remove it.
+fn require_confirmation(context: &Context, args: &Down) -> Result<(), Failure> {
+    if args.yes || args.dry.dry_run || context.global.engine.is_some() {
+        return Ok(());
+    }
+    let home = context.home()?;
+    let name = context.selection.cluster_name(&home)?;
+    match Cluster::open(&home, &name).is_ok_and(|one| one.record().driver.adopts_hosts()) {
+        true => require_terminal(&format!("cluster {name} runs on existing hosts")),
+        false => Ok(()),
+    }
+}
+
 pub(super) async fn down(context: &Context, args: &Down) -> Result<(), Failure> {
+    require_confirmation(context, args)?;
     if args.services_only {
         return remove_services(context, args).await;
     }

@@ -164,16 +164,8 @@ async fn move_volume(
     dry: DryRun,
 ) -> Result<(), Failure> {
     let moving = change::move_volume(access, to, context.operation());
-    let plan = moving.plan().await?;
     if dry.dry_run {
-        return context.session().show_plan(&plan);
-    }
-    for operation in &plan.operations {
-        if let Operation::MoveVolumes(one) = operation {
-            one.left_behind
-                .iter()
-                .for_each(|data| context.events.warn("", change::describe_stranded(data)));
-        }
+        return context.session().show_plan(&moving.plan().await?);
     }
     Ok(moving.execute().await?)
 }

@@ -140,6 +140,7 @@ impl DesiredState<'_> {
             effects,
             operations: preview.operations.clone(),
             preview: Some(preview),
+            losses: Vec::new(),
         };
         Ok((plan, review))
     }
@@ -152,6 +153,9 @@ impl DesiredState<'_> {
             rebuild(home, name, context).await?;
         }
         let (home, spec) = self.load(executor).await?;
+        if spec.accepts_data_loss {
+            executor.set_consent(executor.consent().accepting_data_loss(true));
+        }
         let mut locked = None;
         let preview = match self {
             // No question is going to be asked, so one look at the cluster is enough.

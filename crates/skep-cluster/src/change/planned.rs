@@ -100,7 +100,7 @@ impl<'a, T> Change<'a, T> {
     /// are announced in a warning.
     ///
     /// # Errors
-    /// Before anything changes: those of [`plan`](Self::plan); [`ClusterError::Guarded`] for the stack of another project;
+    /// Before anything changes: those of [`plan`](Self::plan); [`ClusterError::Guarded`] for the stack of another project, and for a loss of data;
     /// [`ClusterError::Protected`], [`ClusterError::Unconfirmed`] and [`ClusterError::PlanChanged`]. Afterwards: those of the
     /// steps. Completed steps stay, and the same change continues with the others.
     pub async fn submit(self, consent: Consent) -> Result<T, ClusterError> {
@@ -154,13 +154,15 @@ fn run_request<'r>(
         request.attach(executor).await?;
         let _hosts = request.lock_hosts(executor).await?;
         let (mut plan, mut review) = request.plan(executor, claim).await?;
-        executor.check_ownership_and_protection(&review)?;
+        executor.check_consent(&review)?;
+        executor.consent().check_losses(&executor.list_losses(&review).await)?;
         let warnings = executor.warn(&review).await;
         if let Some(question) = executor.prepare_question(&review, warnings) {
             (plan, review) = request.ask(executor, claim, plan, question).await?;
             // Another command may have run while the user was deciding.
-            executor.check_ownership_and_protection(&review)?;
+            executor.check_consent(&review)?;
         }
+        Box::pin(executor.adopt_removed()).await?;
         let routes = executor.prepare_routes(review.operations()).await;
         let ended = plan.run(executor, on_done).await;
         let ended = executor.update_routes(routes, ended).await;

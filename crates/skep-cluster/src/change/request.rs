@@ -32,7 +32,7 @@ pub(super) enum Planned {
 impl Request<'_> {
     pub(super) fn preview<'r>(&'r self, executor: &'r Executor<'_>) -> Pending<'r, ActionPlan> {
         Box::pin(async move {
-            let (plan, review) = match self {
+            let (mut plan, review) = match self {
                 Self::Phases(planner) => {
                     let phases = planner().await?;
                     let review = review_phases(executor, &phases).await?;
@@ -42,6 +42,7 @@ impl Request<'_> {
                 Self::State(state) => Box::pin(state.preview(executor)).await?,
             };
             executor.warn(&review).await;
+            plan.losses.extend(executor.list_losses(&review).await);
             Ok(plan)
         })
     }

@@ -1,19 +1,21 @@
 //! Changes of single services and of whole stacks, without their files.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_deploy::{
-    deployment::{Deployment, plan_rollback},
+    deployment::{Deployment, ServiceData, ServicePlanner, plan_rollback},
     revisions::refuse_without_logins,
     rollout::RolloutObserver,
 };
 use skep_service::{
     ServiceError, Services,
-    api::{Mode, Service, ServiceVersions},
+    api::Service,
     make::{Made, Resolve},
+    rollback::read_previous_spec,
     spec::{Resolved, ServiceCreate, ServiceUpdate},
     stack::check_name,
 };
@@ -63,17 +65,65 @@ impl SwarmServices {
         executor.with_swarm(&Swarm::new(self.client.engine()))
     }
 
-    fn describe(&self, name: &str, action: ServiceAction, after: Option<Service>) -> ServiceChange {
-        ServiceChange { client: self.client.clone(), name: name.into(), action, after }
+    /// Returns `None` for a swarm of other machines, whose nodes are out of reach.
+    fn create_planner<'a>(&'a self, context: Context<'a>) -> Option<ServicePlanner<'a>> {
+        Some(ServicePlanner { cluster: self.cluster.as_ref()?, client: &self.client, context })
     }
 
+    /// Plans the change of a service to the JSON of a `ServiceSpec`, if that is known.
+    async fn describe(
+        &self,
+        before: Option<&Service>,
+        after: Option<Value>,
+        action: ServiceAction,
+        context: Context<'_>,
+    ) -> Result<ServiceChange, ClusterError> {
+        let data = match self.create_planner(context).zip(after.as_ref()) {
+            Some((planner, after)) => Box::pin(planner.plan(before, after)).await?,
+            None => ServiceData::default(),
+        };
+        let after =
+            after.and_then(|spec| with_spec(before.map_or("", |one| one.id.as_str()), spec));
+        let name = before.or(after.as_ref()).map(|one| one.spec.name.clone()).unwrap_or_default();
+        Ok(ServiceChange { client: self.client.clone(), name, action, after, data })
+    }
+
+    /// Changes services one after the other. Each `update` says what its action does to the specification.
     fn change_each<'a>(
         &self,
-        changes: impl IntoIterator<Item = ServiceChange>,
+        changes: Vec<(Service, ServiceUpdate, ServiceAction)>,
         context: Context<'a>,
     ) -> Change<'a, Vec<Made>> {
-        Change::of_phase(self.create_executor(context).without_hosts_lock(), in_sequence(changes))
-            .with_all_results()
+        let planned = Arc::new((self.clone(), changes));
+        let planner = move || {
+            let planned = planned.clone();
+            async move {
+                let (services, changes) = &*planned;
+                let each = changes.iter().map(|(service, update, action)| {
+                    services.describe_update(service, update, action.clone(), context)
+                });
+                Ok(vec![in_sequence(try_join_all(Vec::from_iter(each)).await?)])
+            }
+        };
+        Change::new(self.create_executor(context).without_hosts_lock(), planner).with_all_results()
+    }
+
+    async fn describe_update(
+        &self,
+        service: &Service,
+        update: &ServiceUpdate,
+        action: ServiceAction,
+        context: Context<'_>,
+    ) -> Result<ServiceChange, ClusterError> {
+        let mut after = None;
+        if self.cluster.is_some() {
+            after = match self.client.preview_update(&service.id, update, context.cancel).await {
+                Err(error @ ServiceError::Engine { .. }) => return Err(error.into()),
+                // The update itself reports what is wrong with it.
+                previewed => previewed.ok(),
+            };
+        }
+        Box::pin(self.describe(Some(service), after, action, context)).await
     }
 
     /// Creates a service.
@@ -84,13 +134,9 @@ impl SwarmServices {
         context: Context<'a>,
     ) -> Change<'a, Made> {
         Change::new(self.create_executor(context).without_hosts_lock(), move || async move {
-            let after = with_spec("", new.spec(&Resolved::default()).map_err(ServiceError::from)?);
-            let name = after.as_ref().map(|one| one.spec.name.clone()).unwrap_or_default();
-            Ok(vec![in_sequence([self.describe(
-                &name,
-                ServiceAction::Create(new.clone().into(), resolve),
-                after,
-            )])])
+            let after = new.spec(&Resolved::default()).map_err(ServiceError::from)?;
+            let action = ServiceAction::Create(new.clone().into(), resolve);
+            Ok(vec![in_sequence([self.describe(None, Some(after), action, context).await?])])
         })
     }
 
@@ -103,14 +149,8 @@ impl SwarmServices {
         context: Context<'a>,
     ) -> Change<'a, Made> {
         Change::new(self.create_executor(context).without_hosts_lock(), move || async move {
-            let mut after = None;
-            if self.cluster.is_some() {
-                // The update itself reports what is wrong with it.
-                let spec = self.client.preview_update(&service.id, update, context.cancel).await;
-                after = spec.ok().and_then(|spec| with_spec(service.id.as_str(), spec));
-            }
             let action = ServiceAction::Update(service.clone(), update.clone().into(), resolve);
-            Ok(vec![in_sequence([self.describe(&service.spec.name, action, after)])])
+            Ok(vec![in_sequence([self.describe_update(service, update, action, context).await?])])
         })
     }
 
@@ -121,15 +161,11 @@ impl SwarmServices {
         context: Context<'a>,
     ) -> Change<'a, Vec<Made>> {
         let scale = |&(service, count): &(&Service, u64)| {
-            let mut after = service.clone();
-            after.spec.mode = Mode::Replicated { replicas: Some(count) };
-            self.describe(
-                &service.spec.name,
-                ServiceAction::Scale(service.clone(), count),
-                Some(after),
-            )
+            let mut update = ServiceUpdate::default();
+            update.options.replicas = Some(count);
+            (service.clone(), update, ServiceAction::Scale(service.clone(), count))
         };
-        self.change_each(targets.iter().map(scale), context)
+        self.change_each(targets.iter().map(scale).collect(), context)
     }
 
     /// Replaces all tasks of services, as their settings for updates say.
@@ -138,14 +174,11 @@ impl SwarmServices {
         services: &[&Service],
         context: Context<'a>,
     ) -> Change<'a, Vec<Made>> {
-        let restart = |service: &&Service| {
-            self.describe(
-                &service.spec.name,
-                ServiceAction::Restart((*service).clone()),
-                Some((*service).clone()),
-            )
+        let restart = |&service: &&Service| {
+            let update = ServiceUpdate { force: true, ..ServiceUpdate::default() };
+            (service.clone(), update, ServiceAction::Restart(service.clone()))
         };
-        self.change_each(services.iter().map(restart), context)
+        self.change_each(services.iter().map(restart).collect(), context)
     }
 
     /// Removes services, one after the other.
@@ -238,16 +271,30 @@ impl SwarmServices {
         wait: RollbackWait,
         context: Context<'_>,
     ) -> Result<Vec<Phase>, ClusterError> {
-        let versions: Vec<ServiceVersions> =
+        let all: Vec<Value> =
             self.client.engine().get_json("/services", &[], context.cancel).await?;
-        let roll_back = |service: &Service| {
-            let own = versions.iter().find(|one| one.spec.name == service.spec.name);
-            let after = own.and_then(|one| {
-                Some(Service { spec: one.previous_spec.clone()?, ..service.clone() })
+        let mut changes = Vec::new();
+        for service in &services {
+            let previous = all
+                .iter()
+                .find(|one| one["ID"] == service.id.as_str())
+                .and_then(read_previous_spec);
+            let data = match self.create_planner(context).zip(previous.as_ref()) {
+                Some((planner, previous)) => {
+                    Box::pin(planner.plan_rollback(service, previous)).await?
+                }
+                None => ServiceData::default(),
+            };
+            let edited =
+                previous.clone().filter(|spec| data.has_preparations() || data.edit.changes(spec));
+            changes.push(ServiceChange {
+                client: self.client.clone(),
+                name: service.spec.name.clone(),
+                action: ServiceAction::RollBack(service.clone(), edited),
+                after: previous.and_then(|spec| with_spec(service.id.as_str(), spec)),
+                data,
             });
-            self.describe(&service.spec.name, ServiceAction::RollBack(service.clone()), after)
-        };
-        let changes = Vec::from_iter(services.iter().map(roll_back));
+        }
         let waits = match wait {
             RollbackWait::Never => false,
             RollbackWait::ForRoutes => changes.iter().any(ServiceChange::changes_route),

@@ -204,7 +204,7 @@ impl Run<'_> {
     /// Returns `None` if the rollout is not undone automatically.
     async fn apply_rollback(&self, failed: &Rollout) -> Result<Option<Arc<Rollout>>, ClusterError> {
         let context = self.executor.context;
-        let Some(mut deployment) = failed.plan_way_back(context.cancel).await? else {
+        let Some(mut deployment) = failed.plan_way_back(context).await? else {
             return Ok(None);
         };
         let stack = &failed.plan().stack;

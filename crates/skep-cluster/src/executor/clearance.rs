@@ -1,15 +1,16 @@
-//! What precedes all operations: the guard, and the images that moving tasks need.
+//! What precedes all operations: the guard, the images that moving tasks need, and the protection of their data.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use skep_access::{ClusterError, store::locks};
+use skep_access::{Cluster, ClusterError, store::locks};
 use skep_context::{Context, scaled};
-use skep_data::volumes::warn_of_ending_tasks;
+use skep_data::volumes::{plan_protection, protect_ending_tasks};
 use skep_deploy::images::plan_copies_for_drain;
 use skep_lifecycle::{
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     machines::switch_all::StandbyMode,
 };
+use skep_model::MachineName;
 use skep_model::{Event, Events, Reason};
 use skep_swarm::NodeId;
 
@@ -61,12 +62,6 @@ impl Executor<'_> {
         &self,
         needs: &Needs,
     ) -> Result<(GuardApproval, Phase), ClusterError> {
-        if needs.stops_cluster {
-            let cluster = self.open_cluster()?;
-            let all = Vec::from_iter(cluster.record().machines.iter().map(|one| one.name.clone()));
-            let context = Context { events: &self.warn_once(), ..self.context };
-            warn_of_ending_tasks(&cluster, &all, context).await;
-        }
         let (Some(risk), Some(_)) = (&needs.risk, &self.place) else {
             return Ok((GuardApproval::default(), Phase::new(Order::Sequence, [])));
         };
@@ -105,12 +100,7 @@ impl Executor<'_> {
             }
             Risk::Dissolution => {
                 cleared.survey = membership::guard_dissolution(&cluster, context).await?;
-                let all = cluster.record().machines.iter().map(|one| one.name.clone());
-                warn_of_ending_tasks(&cluster, &Vec::from_iter(all), context).await;
             }
-        }
-        if matches!(risk, Risk::Loss { loss: Loss::Stop | Loss::Restart, .. } | Risk::Leaving) {
-            warn_of_ending_tasks(&cluster, machines, context).await;
         }
         // A machine that stops or is removed goes in any case, but a drain can wait until its images are copied.
         let is_optional = force || matches!(risk, Risk::Loss { .. });
@@ -124,6 +114,43 @@ impl Executor<'_> {
         };
         let copies = copies.into_iter().map(|copy| Operation::copy_image(copy, is_optional));
         Ok((cleared, Phase::new(Order::Sequence, copies)))
+    }
+
+    /// Returns the machines whose tasks end with a change, if there are any.
+    fn list_ending(
+        &self,
+        needs: &Needs,
+    ) -> Result<Option<(Cluster, Vec<MachineName>)>, ClusterError> {
+        let ends_all = needs.stops_cluster || matches!(needs.risk, Some(Risk::Dissolution));
+        let ends_some = matches!(needs.risk, Some(Risk::Loss { .. } | Risk::Leaving));
+        if self.place.is_none() || !ends_all && !ends_some {
+            return Ok(None);
+        }
+        let cluster = self.open_cluster()?;
+        let all = Vec::from_iter(cluster.record().machines.iter().map(|one| one.name.clone()));
+        Ok(Some((cluster, if ends_all { all } else { needs.claim.machines.clone() })))
+    }
+
+    /// Keeps the data of the tasks that end with machines. A forced change continues after a failure.
+    pub(super) async fn protect_data(&self, needs: &Needs) -> Result<(), ClusterError> {
+        let Some((cluster, machines)) = self.list_ending(needs)? else { return Ok(()) };
+        match protect_ending_tasks(&cluster, &machines, self.context).await {
+            Err(error) if self.force && !error.is_cancelled() => {
+                self.context.events.warn("", format!("cannot keep the data of the tasks: {error}"));
+                Ok(())
+            }
+            protected => protected,
+        }
+    }
+
+    /// Returns the steps of [`protect_data`](Self::protect_data).
+    pub(super) async fn preview_protection(
+        &self,
+        needs: &Needs,
+    ) -> Result<Vec<(String, &'static str)>, ClusterError> {
+        let Some((cluster, machines)) = self.list_ending(needs)? else { return Ok(Vec::new()) };
+        let planned = plan_protection(&cluster, &machines, self.context).await;
+        Ok(planned.map(|(_, safekeeping)| safekeeping.list_steps()).unwrap_or_default())
     }
 
     /// Records the roles of machines that stop, because they cannot be queried afterwards. Lets other commands continue if

@@ -342,8 +342,11 @@ impl Run<'_> {
             Operation::BuildImages(builds) => boxed(builds.run(context)),
             Operation::SendImage(transfer) => boxed(transfer.run(context)),
 
+            Operation::AdoptVolumes(adoption) => {
+                boxed(async move { adoption.run(&executor.reach_nodes().await?, context).await })
+            }
             Operation::PinVolumes(pin) => {
-                boxed(async move { pin.run(executor.find_swarm().await?.engine(), context).await })
+                boxed(async move { pin.run(&executor.reach_nodes().await?, context).await })
             }
             Operation::MoveVolumes(volumes) => {
                 boxed(async move { volumes.run(&executor.reach_nodes().await?, context).await })
@@ -384,6 +387,9 @@ impl Run<'_> {
             Operation::RemoveStacks { stacks, wait } => boxed(self.remove_stacks(stacks, *wait)),
             Operation::ChangeService(change) => boxed(async move {
                 executor.prepare_service_ports(change).await?;
+                if change.data.has_preparations() {
+                    Box::pin(change.data.prepare(&executor.reach_nodes().await?, context)).await?;
+                }
                 change.run(context).await
             }),
             Operation::AwaitRollback { services, is_quiet } => {

@@ -191,7 +191,7 @@ impl Executor<'_> {
         service.ports.retain(|port| settings.closes(after, port.published_port));
         let upcoming = Upcoming { services: vec![service], data_port: None };
         match change.action {
-            ServiceAction::RollBack(_) => self.try_to_update_firewall(upcoming).await,
+            ServiceAction::RollBack(..) => self.try_to_update_firewall(upcoming).await,
             _ => self.update_firewall(upcoming).await,
         }
     }

@@ -52,6 +52,8 @@ pub struct ActionPlan {
     pub operations: Vec<Operation>,
     /// The whole plan, if the change has a desired state.
     pub preview: Option<Preview>,
+    /// The data that services would start without: see [`Consent::check_losses`](crate::change::Consent::check_losses).
+    pub losses: Vec<String>,
 }
 
 impl Executor<'_> {
@@ -75,7 +77,12 @@ impl Executor<'_> {
             let mut failures = Vec::new();
             for operation in &phase.operations {
                 self.note_shown(operation.list_goals());
-                let steps = self.preview_operation(operation, &cleared, &mut plan.cluster);
+                let steps = self.preview_operation(
+                    operation,
+                    &cleared,
+                    &mut plan.cluster,
+                    &mut plan.losses,
+                );
                 plan.steps.extend(match Box::pin(steps).await {
                     Err(ClusterError::Partly { failures: own, .. })
                         if !matches!(phase.order, Order::Sequence) =>
@@ -92,6 +99,7 @@ impl Executor<'_> {
             }
             warn_of_failures(&failures, self.context.events);
         }
+        plan.steps.splice(..0, Box::pin(self.preview_protection(&needs)).await?);
         Ok(plan)
     }
 
@@ -142,6 +150,7 @@ impl Executor<'_> {
         operation: &Operation,
         cleared: &GuardApproval,
         cluster_name: &mut Option<ClusterName>,
+        losses: &mut Vec<String>,
     ) -> Result<Steps, ClusterError> {
         let context = self.context;
         let mut steps = operation.steps();
@@ -190,6 +199,7 @@ impl Executor<'_> {
             }
             Operation::DeployStack { deployment, .. } => {
                 let rollout = self.preview_stack(deployment).await?;
+                losses.extend(rollout.needs().losses.clone());
                 steps = preview_rollout(deployment, &rollout);
             }
             Operation::RemoveImage { machines, image } => {
@@ -321,6 +331,7 @@ impl Executor<'_> {
             | Operation::CopyImage { .. }
             | Operation::BuildImages(_)
             | Operation::SendImage(_)
+            | Operation::AdoptVolumes(_)
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
             | Operation::CopyBind(_)

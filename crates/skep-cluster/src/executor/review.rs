@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use skep_access::ClusterError;
 use skep_deploy::{
-    deployment::Deployment,
+    deployment::{Deployment, Preparations},
     rollout::{Rollout, StackChange},
 };
 use skep_model::Reason;
 use skep_spec::{ClusterSpec, is_protected};
 
-use super::{Executor, lock, routes::list_rule_warnings};
+use super::{Executor, data_review::DataReview, lock, routes::list_rule_warnings};
 use crate::{
     consent::{Consent, Question},
     operation::{Operation, Phase},
@@ -32,6 +32,10 @@ pub(crate) struct Review {
     loses: bool,
     risks: Vec<String>,
     confirms_risks: bool,
+    /// The data that services would start without.
+    losses: Vec<String>,
+    /// The subjects of the risks that always need a confirmation.
+    confirmations: BTreeSet<String>,
     warnings: Vec<String>,
     preview: Option<Preview>,
 }
@@ -40,7 +44,20 @@ impl Review {
     pub(crate) fn of_phases(phases: &[Phase]) -> Self {
         let operations = Vec::from_iter(phases.iter().flat_map(|phase| phase.operations.clone()));
         let deletes = operations.iter().any(|operation| operation.describe().deletes);
-        Self { operations, deletes, loses: deletes, ..Self::default() }
+        let mut review = Self { deletes, loses: deletes, ..Self::default() };
+        for operation in &operations {
+            if let Operation::ChangeService(change) = operation {
+                review.add_needs(&change.data.needs);
+                review.warnings.extend(change.data.warnings.clone());
+            }
+        }
+        Self { operations, ..review }
+    }
+
+    fn add_needs(&mut self, needs: &Preparations) {
+        self.risks.extend(needs.list_risks());
+        self.losses.extend(needs.losses.clone());
+        self.confirmations.extend(needs.confirmations.keys().cloned());
     }
 
     pub(crate) fn of_preview(spec: &ClusterSpec, preview: &Preview) -> Self {
@@ -53,6 +70,8 @@ impl Review {
             loses,
             risks: preview.risks.clone(),
             confirms_risks: spec.checkout.as_ref().is_some_and(|one| one.confirms_risks),
+            losses: preview.losses.clone(),
+            confirmations: preview.confirmations.clone(),
             warnings: preview.doubts.clone(),
             preview: Some(preview.clone()),
         }
@@ -60,14 +79,15 @@ impl Review {
 
     pub(super) fn of_rollout(deployment: &Deployment, rollout: &Rollout) -> Self {
         let checkout = deployment.options.checkout.as_deref();
-        Self {
+        let mut review = Self {
             deletes: deployment.options.prunes
                 && rollout.describe_changes().iter().any(StackChange::removes_service),
             protects: rollout.is_protected(),
-            risks: rollout.needs().risks.clone(),
             confirms_risks: checkout.is_some_and(|one| one.confirms_risks),
             ..Self::default()
-        }
+        };
+        review.add_needs(rollout.needs());
+        review
     }
 
     pub(crate) fn operations(&self) -> &[Operation] {
@@ -86,14 +106,21 @@ pub(super) struct Reviewed {
     consent: Consent,
     /// The risks that the user knows.
     risks: BTreeSet<String>,
-    /// The warnings about data, once they are known.
-    data: Option<Vec<String>>,
+    /// The subjects that the user has been asked to confirm.
+    confirmations: BTreeSet<String>,
+    /// What drains and removals do to data, once that is known.
+    pub(super) data: Option<DataReview>,
 }
 
 impl Default for Reviewed {
     /// The parts of a change, and the functions without a [`Consent`], count as named and confirmed.
     fn default() -> Self {
-        Self { consent: Consent::given(), risks: BTreeSet::new(), data: None }
+        Self {
+            consent: Consent::given(),
+            risks: BTreeSet::new(),
+            confirmations: BTreeSet::new(),
+            data: None,
+        }
     }
 }
 
@@ -110,16 +137,19 @@ impl Executor<'_> {
         !self.consent().is_named
     }
 
-    /// Refuses to replace the stack of another project, and to delete in a protected cluster that the user has not named.
-    pub(crate) fn check_ownership_and_protection(
-        &self,
-        review: &Review,
-    ) -> Result<(), ClusterError> {
+    /// Refuses to replace the stack of another project, to delete in a protected cluster that the user has not named, and
+    /// to lose data unless the user accepts that.
+    pub(crate) fn check_consent(&self, review: &Review) -> Result<(), ClusterError> {
         review.check_ownership()?;
         if review.deletes && self.refuses_deletions(review.protects) {
             return Err(ClusterError::protected(self.place()?.1));
         }
-        Ok(())
+        self.consent().check_losses(&review.losses)
+    }
+
+    /// Returns the data that services would start without, including that of drained nodes.
+    pub(crate) async fn list_losses(&self, review: &Review) -> Vec<String> {
+        [review.losses.clone(), self.review_data(&review.operations).await.losses].concat()
     }
 
     /// `protects` is the value of `protect` in the change's own file, which the cluster may not know yet.
@@ -130,12 +160,8 @@ impl Executor<'_> {
 
     /// Warns of what a plan does to data, to rules and to other projects, once for each change. Returns these warnings.
     pub(crate) async fn warn(&self, review: &Review) -> Vec<String> {
-        let known = lock(&self.reviewed).data.clone();
-        let data = match known {
-            Some(data) => data,
-            None => Box::pin(self.list_data_warnings(&review.operations)).await,
-        };
-        lock(&self.reviewed).data = Some(data.clone());
+        let DataReview { warnings, losses, .. } = self.review_data(&review.operations).await;
+        let data = [warnings, losses].concat();
         let warnings =
             [review.warnings.clone(), data, list_rule_warnings(&review.operations)].concat();
         let events = self.warn_once();
@@ -151,7 +177,10 @@ impl Executor<'_> {
     ) -> Option<Question> {
         let mut risks = review.risks.clone();
         risks.retain(|risk| lock(&self.reviewed).risks.insert(risk.clone()));
-        let is_required = review.loses || review.confirms_risks && !risks.is_empty();
+        let mut subjects = review.confirmations.clone();
+        subjects.retain(|subject| lock(&self.reviewed).confirmations.insert(subject.clone()));
+        let is_required =
+            review.loses || !subjects.is_empty() || review.confirms_risks && !risks.is_empty();
         let is_confirmed = self.consent().is_confirmed;
         if is_confirmed || !is_required {
             let events = self.warn_once();
@@ -178,7 +207,7 @@ impl Executor<'_> {
 
     /// Applies the guards to what a running change has found.
     pub(super) async fn pass_guards(&self, review: &Review) -> Result<(), ClusterError> {
-        self.check_ownership_and_protection(review)?;
+        self.check_consent(review)?;
         match self.prepare_question(review, Vec::new()) {
             Some(question) => self.ask(question).await,
             None => Ok(()),

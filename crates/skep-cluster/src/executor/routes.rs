@@ -5,7 +5,7 @@ use skep_access::{ClusterError, team};
 use skep_deploy::proxy::{RouteUpdate, await_routes};
 use skep_service::{Services, routes::Route, stack::Project};
 
-use super::{Executor, HeldLocks, data_warnings::removes_service};
+use super::{Executor, HeldLocks, data_review::removes_service};
 use crate::operation::Operation;
 
 /// Whether routes end with a change.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess, store::edit::update_record};
 use skep_deploy::{
-    deployment::Deployment,
+    deployment::{Deployment, ImagePull},
     overlay::check_overlay,
     proxy::RouteUpdate,
     revisions::Outcome,
@@ -39,6 +39,9 @@ impl Executor<'_> {
             let output =
                 vec!["the builder has succeeded, but its engine does not have the image".into()];
             return Err(ClusterError::Build { service: builds.services().join(", "), output });
+        }
+        if Box::pin(ImagePull::run_all(&rollout.needs().pulls, self.context)).await? {
+            rollout = observe().await?;
         }
         rollout.check_answers()?;
         // Only now is it certain what the stack loses: the plan may have lacked a manager, or a build.
@@ -75,7 +78,7 @@ impl Executor<'_> {
         let rollout =
             Rollout::observe(deployment, &stacks, &access, host, &[], self.context).await?;
         rollout.check_answers()?;
-        rollout.needs().risks.iter().for_each(|risk| self.warn_once().warn("", risk.as_str()));
+        rollout.needs().list_risks().into_iter().for_each(|risk| self.warn_once().warn("", risk));
         rollout.announce(self.on_rollout, self.context.events);
         Ok(rollout)
     }
@@ -100,7 +103,7 @@ impl Run<'_> {
                 }
                 Err(error) => {
                     // If this fails, the error only lacks the note of migrations.
-                    let _ = rollout.plan_way_back(context.cancel).await;
+                    let _ = rollout.plan_way_back(context).await;
                     rollout.end_revision(Outcome::Failed, context).await;
                     error
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use skep_access::{ClusterError, ClusterRecord, Home, MachineRecord, state::survey::Survey};
 use skep_model::{Check, MachineName, MachineState};
-use skep_service::pins::list_pinned_volumes;
+use skep_service::{pins::list_pinned_volumes, routes::is_entrance_volume};
 
 /// Returns a warning for each machine that was deleted outside of skep, for example by `docker system prune`, and
 /// that `returns`. Also describes the pinned volumes that return empty.
@@ -30,7 +30,7 @@ pub(super) async fn check_lost_machines(
             ),
             false => (
                 "its disk was deleted, so it is recreated empty",
-                "restore the data of its volumes afterwards",
+                "restore the data of its volumes from a backup",
             ),
         };
         Check::warn(machine.name.to_string(), found, fix)
@@ -41,7 +41,9 @@ pub(super) async fn check_lost_machines(
         .unwrap_or_default();
     let describe_risk = |machine: &&MachineRecord| {
         let node = nodes.iter().find(|node| Some(&node.id) == machine.node.as_ref())?;
-        let pinned = list_pinned_volumes(&node.labels);
+        let mut pinned = list_pinned_volumes(&node.labels);
+        // The proxy orders its certificates again.
+        pinned.retain(|volume| !is_entrance_volume(volume));
         (!pinned.is_empty() && !disks.contains(&machine.name)).then(|| {
             format!(
                 "services start with an empty volume {}, because the disk of {} was deleted; to keep the data, replace \

@@ -416,15 +416,8 @@ impl Operation {
                 step(format!("+ send {} to {}", transfer.image(), transfer.nodes().join(", ")), "")
             }
 
-            Self::PinVolumes(pin) => {
-                let volumes = Vec::from_iter(pin.volumes.iter().map(String::as_str)).join(", ");
-                let node = pin.node.as_ref().map_or("one node", Node::called);
-                let new = if pin.is_empty { "new " } else { "" };
-                step(
-                    format!("+ keep {new}volume {volumes} on {node}"),
-                    "its services only run there",
-                )
-            }
+            Self::AdoptVolumes(adoption) => Description::of_steps([adoption.describe()]),
+            Self::PinVolumes(pin) => Description::of_steps([pin.describe()]),
             Self::MoveVolumes(one) => {
                 Description::of_steps(one.list_steps()).for_nodes([&one.from, &one.to])
             }
@@ -458,7 +451,7 @@ impl Operation {
             | Self::PruneStack(_)
             | Self::UpdateRoutes(_)
             | Self::AwaitRollback { .. } => Description::default(),
-            Self::ChangeService(change) => step(change.describe(), ""),
+            Self::ChangeService(change) => Description::of_steps(change.list_steps()),
             Self::RemoveStacks { stacks, .. } => {
                 let remove = |stack: &String| Step::RemoveStack { stack: stack.clone() }.to_line();
                 Description::of_steps(stacks.iter().map(remove)).deleting()

@@ -175,6 +175,7 @@ impl Operation {
             | Self::PruneImages { .. }
             | Self::BuildImages(_)
             | Self::SendImage(_)
+            | Self::AdoptVolumes(_)
             | Self::PinVolumes(_)
             | Self::CopyVolume { .. }
             | Self::ImportVolume { .. }

@@ -1,11 +1,13 @@
 //! The change of one service, outside of a deployment.
 
+use serde_json::Value;
 use skep_access::ClusterError;
 use skep_context::Context;
-use skep_data::volumes::{DataGap, Inventory};
+use skep_data::volumes::Adoption;
+use skep_deploy::deployment::{ServiceData, VolumePin};
 use skep_service::{
     Services,
-    api::{Mode, Service},
+    api::Service,
     make::{Made, Resolve},
     routes::Route,
     schedule::{Run, is_scheduled},
@@ -21,6 +23,7 @@ pub struct ServiceChange {
     pub(crate) action: ServiceAction,
     /// The service afterwards; `None` if the engine is going to refuse the change, or if nothing depends on it.
     pub(crate) after: Option<Service>,
+    pub(crate) data: ServiceData,
 }
 
 #[derive(Debug, Clone)]
@@ -29,13 +32,21 @@ pub(crate) enum ServiceAction {
     Update(Service, Box<ServiceUpdate>, Resolve),
     Scale(Service, u64),
     Restart(Service),
-    RollBack(Service),
+    /// With a specification, the previous version is restored by an update, because it lacks mounts or pins.
+    RollBack(Service, Option<Value>),
 }
 
 impl ServiceChange {
     /// Returns the name of the service, which is empty if the engine chooses it.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns its lines in a plan, with their consequences.
+    pub(crate) fn list_steps(&self) -> Vec<(String, &'static str)> {
+        let adoptions = self.data.needs.adoptions.iter().map(Adoption::describe);
+        let pins = self.data.needs.pins.iter().map(VolumePin::describe);
+        adoptions.chain(pins).chain([(self.describe(), "")]).collect()
     }
 
     pub(crate) fn describe(&self) -> String {
@@ -45,45 +56,13 @@ impl ServiceChange {
             ServiceAction::Update(..) => format!("~ update service {name}"),
             ServiceAction::Scale(_, count) => format!("~ scale service {name} to {count}"),
             ServiceAction::Restart(_) => format!("~ restart service {name}"),
-            ServiceAction::RollBack(_) => format!("~ roll back service {name}"),
+            ServiceAction::RollBack(..) => format!("~ roll back service {name}"),
         }
-    }
-
-    /// Returns whether new tasks replace the present ones; `None` if no new task could lack data.
-    fn replaces_tasks(&self) -> Option<bool> {
-        let after = &self.after.as_ref()?.spec;
-        let has_mounts = after.task_template.container_spec.mounts().next().is_some();
-        let adds_tasks = match &self.action {
-            ServiceAction::Create(..) => true,
-            ServiceAction::Restart(_) => return Some(true),
-            ServiceAction::Scale(before, count) => {
-                matches!(before.spec.mode, Mode::Replicated { replicas } if *count > replicas.unwrap_or(1))
-            }
-            ServiceAction::Update(before, ..) | ServiceAction::RollBack(before) => {
-                let old = &before.spec.task_template;
-                let new = &after.task_template;
-                if old.container_spec != new.container_spec || old.force_update != new.force_update
-                {
-                    return Some(true);
-                }
-                old.placement != new.placement || before.spec.mode != after.mode
-            }
-        };
-        (adds_tasks && has_mounts).then_some(false)
-    }
-
-    pub(crate) fn may_lack_data(&self) -> bool {
-        self.replaces_tasks().is_some()
-    }
-
-    pub(crate) fn list_gaps(&self, inventory: &Inventory) -> Vec<DataGap> {
-        let gaps = self.after.as_ref().zip(self.replaces_tasks());
-        gaps.map(|(after, replaces)| inventory.list_gaps(after, replaces)).unwrap_or_default()
     }
 
     /// Returns the route before and after a rollback.
     pub(crate) fn compare_routes(&self) -> Option<[Option<Route>; 2]> {
-        let ServiceAction::RollBack(before) = &self.action else { return None };
+        let ServiceAction::RollBack(before, _) = &self.action else { return None };
         Some([before, self.after.as_ref()?].map(Route::of_service))
     }
 
@@ -96,7 +75,7 @@ impl ServiceChange {
         let before = match &self.action {
             ServiceAction::Scale(..) | ServiceAction::Restart(_) => return false,
             ServiceAction::Create(..) => Default::default(),
-            ServiceAction::Update(before, ..) | ServiceAction::RollBack(before) => {
+            ServiceAction::Update(before, ..) | ServiceAction::RollBack(before, _) => {
                 list_ports(before)
             }
         };
@@ -108,7 +87,8 @@ impl ServiceChange {
     }
 
     pub(crate) async fn run(&self, context: Context<'_>) -> Result<Made, ClusterError> {
-        let Self { client, action, .. } = self;
+        let Self { client, action, data, .. } = self;
+        let client = client.clone().with_data_edit(data.edit.clone());
         let cancel = context.cancel;
         let made = match action {
             ServiceAction::Create(new, resolve) => client.create(new, *resolve, cancel).await?,
@@ -132,7 +112,12 @@ impl ServiceChange {
                 let update = ServiceUpdate { force: true, ..ServiceUpdate::default() };
                 client.update(service, &update, Resolve::Never, cancel).await?
             }
-            ServiceAction::RollBack(service) => client.roll_back(&service.id, cancel).await?,
+            ServiceAction::RollBack(service, None) => {
+                self.client.roll_back(&service.id, cancel).await?
+            }
+            ServiceAction::RollBack(service, Some(spec)) => {
+                client.replace_spec(&service.id, spec, cancel).await?
+            }
         };
         made.warnings.iter().for_each(|warning| context.events.warn("", warning.trim_end()));
         Ok(made)

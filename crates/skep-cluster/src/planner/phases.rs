@@ -350,6 +350,8 @@ pub(crate) fn describe_deployment(
         known.unwrap_or_else(|| Deployment::new(project.clone(), Workflow::default()));
     deployment.project.clone_from(project);
     deployment.options.prunes = true;
+    deployment.options.has_backups =
+        spec.stacks.iter().flatten().any(|one| one.stack == skep_deploy::backups::BACKUP_STACK);
     let mut engines = spec.named().iter().filter_map(|node| Some(&node.engine.as_ref()?.0));
     deployment.options.has_engine_logging = engines.any(|settings| {
         settings.get("log-driver").is_some_and(|driver| driver != "json-file")

@@ -243,7 +243,9 @@ impl Preview {
             operations: Vec::new(),
             updates: Vec::new(),
             changes: BTreeMap::new(),
-            risks: observed.risks.clone(),
+            risks: [observed.risks.clone(), observed.losses.clone()].concat(),
+            losses: observed.losses.clone(),
+            confirmations: BTreeSet::new(),
             refusal: observed.ownership.find_refusal(),
             effects: Default::default(),
             doubts: Vec::new(),
@@ -296,7 +298,9 @@ impl Preview {
             }
         }
         self.updates.extend(updated);
-        self.risks.extend(needs.risks.iter().cloned());
+        self.risks.extend(needs.list_risks());
+        self.losses.extend(needs.losses.clone());
+        self.confirmations.extend(needs.confirmations.keys().cloned());
         changes.extend(proxy.changes.into_iter().map(|text| {
             let mut change = StackChange::of_note(text);
             change.is_upkeep = proxy.is_upkeep;

@@ -8,6 +8,7 @@ mod engines;
 mod https;
 mod jobs;
 mod network;
+mod unkept;
 
 use std::{
     collections::BTreeSet,

@@ -7,8 +7,8 @@ use skep_model::Role;
 
 use crate::{
     history::{
-        Change, Command, Damage, DataCommand, Edit, Event, Fault, ImageCommand, SnapshotCommand,
-        SwarmCommand,
+        Change, Command, Damage, DataCommand, Edit, Event, Fault, ImageCommand, MountKind,
+        SnapshotCommand, SwarmCommand,
     },
     run,
 };
@@ -140,6 +140,11 @@ fn scripts() -> Vec<Vec<Event>> {
             Command::Data(DataCommand::RestoreVolume),
             Command::Data(DataCommand::Prune),
             Command::Data(DataCommand::Restore),
+        ]),
+        without_faults([
+            Up { managers: 1, workers: 0 },
+            Command::Data(DataCommand::DeployByDocker(MountKind::Anonymous)),
+            Command::Data(DataCommand::DeployWith(MountKind::Anonymous, 1)),
         ]),
         // The secrets of a swarm.
         without_faults([

@@ -21,7 +21,7 @@ use skep_service::stack::Workflow;
 
 use crate::{
     commands::{await_tasks, edit_spec, load_stack},
-    history::{DataCommand, Edit},
+    history::{DataCommand, Edit, MountKind},
     images::IMAGE,
     planned::Runner,
     player::Player,
@@ -33,6 +33,20 @@ const SPARE_VOLUME: &str = "spare";
 /// In nanoseconds; longer than an upgrade needs to reach a node.
 const RESTART_DELAY: u64 = 40_000_000_000;
 
+/// Returns a Compose file with the service `db`.
+fn write_stack(kind: MountKind, version: usize) -> String {
+    let (mount, replicas) = match kind {
+        MountKind::Named => ("data:/data", 1),
+        MountKind::Anonymous => ("/data", 1),
+        MountKind::Directory => ("/srv/db:/data", 1),
+        MountKind::Replicated => ("data:/data", 2),
+    };
+    format!(
+        "services:\n  db: {{image: {IMAGE}, command: [v{version}], volumes: ['{mount}'], deploy: {{replicas: {replicas}}}}}\n\
+         volumes: {{data: {{}}}}"
+    )
+}
+
 impl Player {
     pub(crate) async fn run_on_data(
         &self,
@@ -42,7 +56,19 @@ impl Player {
     ) -> Result<(), ClusterError> {
         let (context, cancel) = (runner.context, runner.context.cancel);
         match command {
-            DataCommand::Deploy(version) => self.deploy_stack(cluster, version, runner).await,
+            DataCommand::Deploy(version) => {
+                self.deploy_stack(cluster, write_stack(MountKind::Named, version), runner).await
+            }
+            DataCommand::DeployWith(kind, version) => {
+                self.deploy_stack(cluster, write_stack(kind, version), runner).await
+            }
+            DataCommand::DeployByDocker(kind) => {
+                let (manager, _) = cluster.manager(cancel).await?;
+                for service in load_stack(write_stack(kind, 0)).services {
+                    manager.post_json("/services/create", &[], &service.spec, cancel).await?;
+                }
+                await_tasks(&manager, cancel).await
+            }
             DataCommand::Create => {
                 let mounts = [json!({ "Type": "volume", "Source": VOLUME, "Target": "/data" })];
                 let task = json!({
@@ -127,17 +153,14 @@ impl Player {
     async fn deploy_stack(
         &self,
         cluster: &Cluster,
-        version: usize,
+        file: String,
         runner: Runner<'_>,
     ) -> Result<(), ClusterError> {
         let Some(mut spec) = edit_spec(cluster, Edit::Nothing, self.bench.directory.path()) else {
             return Ok(());
         };
-        let project = load_stack(format!(
-            "services:\n  db: {{image: {IMAGE}, command: [v{version}], volumes: ['data:/data']}}\nvolumes: {{data: {{}}}}"
-        ));
-        let mut deployment = Deployment::new(project.clone(), Workflow::default());
-        deployment.pins_volumes = true;
+        let project = load_stack(file);
+        let deployment = Deployment::new(project.clone(), Workflow::default());
         (spec.stacks, spec.deployments) = (Some(vec![project]), vec![deployment]);
         runner.apply(&self.with_driver(spec)).await
     }

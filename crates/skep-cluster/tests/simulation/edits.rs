@@ -13,7 +13,7 @@ use std::{
 };
 
 use serde_json::json;
-use skep_cluster::{ClusterError, plan::plan};
+use skep_cluster::{ClusterError, execute::up, plan::plan};
 use skep_service::{schedule::has_schedule, stack::StackError};
 use skep_swarm::fake::RunningTask;
 
@@ -139,10 +139,6 @@ impl Site {
         self.settle().await.iter().map(name_service).collect()
     }
 
-    fn has_said(&self, words: &str) -> bool {
-        self.player.warnings.lock().unwrap().iter().any(|text| text.contains(words))
-    }
-
     /// Runs a command that must end in `version`, unless it is refused and changes nothing. Returns whether it has run.
     async fn reach(
         &self,
@@ -199,11 +195,8 @@ async fn play(old: &Version, new: &Version, course: Course) -> Result<bool, Stri
             has_failed
         }
     };
-    let untold = list_emptied(old, new)
-        .into_iter()
-        .find(|volume| has_run && !site.has_said(&format!("empty volume {volume}")));
-    if let Some(volume) = untold {
-        return Err(format!("{volume} starts empty without a word"));
+    if let Some(volume) = list_emptied(old, new).first().filter(|_| has_run) {
+        return Err(format!("{volume} starts empty"));
     }
     let list_others = |version: &Version| {
         Vec::from_iter(version.services.iter().filter(|one| one.stack != "shop").cloned())
@@ -306,17 +299,19 @@ async fn an_unpruned_writer_is_refused_unless_it_is_allowed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_stack_on_the_same_volume_gets_a_warning() {
+async fn a_second_stack_on_the_same_volume_is_refused() {
     let mut version = Version::of_shop(true);
     let site = Site::with_version(&version).await;
-    assert!(!site.has_said("share their data"));
     version.services.push(Service { stack: "staging", ..version.services[0].clone() });
-    site.up(&version).await.unwrap();
-    assert!(site.has_said("staging_db would write to volume named_data while shop_db still does"));
+    let error = site.up(&version).await.unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "staging_db would write to volume named_data while shop_db still does"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_volume_that_a_cleanup_has_deleted_is_named() {
+async fn a_volume_that_a_cleanup_has_deleted_needs_the_flag() {
     let running = Version::of_shop(false);
     let site = Site::with_version(&running).await;
     let mut stopped = running.clone();
@@ -326,7 +321,14 @@ async fn a_volume_that_a_cleanup_has_deleted_is_named() {
     for machine in &site.cluster.record().machines {
         site.player.bench.world.damage(&machine.name, |guest| guest.volumes.remove("shop_keys"));
     }
-    assert!(!site.has_said("empty"));
-    site.up(&running).await.unwrap();
-    assert!(site.has_said("shop_cache starts with an empty volume shop_keys, which was deleted"));
+    let error = site.up(&running).await.unwrap_err().to_string();
+    assert!(
+        error.starts_with("shop_cache starts with an empty volume shop_keys, which was deleted"),
+        "{error}"
+    );
+    let mut spec = site.describe_file(&running.to_deployments());
+    spec.accepts_data_loss = true;
+    let context = site.player.context(&site.cancel);
+    Box::pin(up(site.cluster.home(), &site.player.name, &spec, context)).await.unwrap();
+    assert_eq!(site.list_services().await, running.list_running());
 }

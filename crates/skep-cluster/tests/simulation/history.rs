@@ -160,6 +160,10 @@ pub(crate) enum DataCommand {
     Deploy(usize),
     /// `docker service create` with a long restart delay, and without a pin.
     Create,
+    /// `up` with a stack whose service has this mount, in some version.
+    DeployWith(MountKind, usize),
+    /// `docker stack deploy` of version 0 of that stack, which protects nothing.
+    DeployByDocker(MountKind),
     /// `docker secret create`.
     CreateSecret(usize),
     /// `volume move` to a machine.
@@ -178,6 +182,16 @@ pub(crate) enum DataCommand {
     Restore,
     /// `backup restore --volume`.
     RestoreVolume,
+}
+
+/// Where a service has its data.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) enum MountKind {
+    Named,
+    Anonymous,
+    Directory,
+    /// A named volume of two replicas.
+    Replicated,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -346,7 +360,7 @@ fn command(random: &mut Random) -> Command {
     }
 }
 
-fn fault(random: &mut Random) -> Option<Fault> {
+pub(crate) fn fault(random: &mut Random) -> Option<Fault> {
     let most = if random.one_in(3) { 20 } else { 300 };
     Some(match random.below(14) {
         0..3 => Fault::Kill(1 + random.below(most)),

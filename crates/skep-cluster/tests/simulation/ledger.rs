@@ -11,19 +11,18 @@ use std::{
 use skep_swarm::fake::RunningTask;
 use tokio::time::Instant;
 
-use crate::volumes::{Log, Volumes, list_mounted};
+use crate::volumes::{Log, Volumes, list_mounts};
 
 /// The time between two entries of a task.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The texts with which skep says that a volume's tasks may get other data than the newest. `#` is its name.
-const ANNOUNCEMENTS: [&str; 8] = [
+const ANNOUNCEMENTS: [&str; 7] = [
     "~ restore volume ",
+    "~ restore directory ",
     "+ import ",
     "+ keep new volume #",
     "no machine has data of volume #",
-    "volume # is pinned to ",
-    "# is not pinned",
     "without the data of volume #",
     "the backup's data of #",
 ];
@@ -89,8 +88,8 @@ impl Ledger {
         self.written.insert(task.id.clone(), Instant::now());
         let placement = &task.service["Spec"]["TaskTemplate"]["Placement"];
         let may_drift = self.may_drift && !placement.to_string().contains("skep.volume.");
-        for volume in list_mounted(task) {
-            let log = volumes.open(volume);
+        for mount in list_mounts(task) {
+            let (log, volume) = (volumes.open(&mount.source), mount.lasting_name.as_str());
             let newest = self.newest.get(volume);
             let is_current = newest.is_none_or(|newest| log.starts_with(&newest.log));
             if let Some(newest) = newest.filter(|one| !is_current && !one.may_be_left && !may_drift)

@@ -24,6 +24,7 @@ mod ledger;
 mod losses;
 mod maintenance;
 mod manager_files;
+mod mounts;
 mod planned;
 mod player;
 mod random;

@@ -13,7 +13,7 @@ use std::{
 
 use skep_cluster::{
     ClusterError, ClusterSpec,
-    change::Change,
+    change::{Change, Consent},
     execute::{apply, up},
     plan::{Operation, Plan, Preview, Step, plan, preview},
 };
@@ -41,7 +41,9 @@ impl Runner<'_> {
         let result = change.execute_with(note).await.map(drop);
         let done = done.into_inner().unwrap();
         self.note_played(&done);
-        self.compare_refusals(plan.as_ref().err(), result.as_ref().err());
+        let loss =
+            plan.as_ref().ok().and_then(|plan| Consent::default().check_losses(&plan.losses).err());
+        self.compare_refusals(plan.as_ref().err().or(loss.as_ref()), result.as_ref().err());
         let steps = plan.iter().flat_map(|plan| &plan.steps).map(|(step, _)| step.clone());
         self.compare_effects(steps.collect(), false);
         if let Ok(plan) = &plan {
@@ -79,6 +81,7 @@ impl Runner<'_> {
     pub(crate) async fn apply(self, spec: &ClusterSpec) -> Result<(), ClusterError> {
         let (home, name) = (&self.player.bench.home, &self.player.name);
         let preview = self.make_plan(Box::pin(preview(home, name, spec, self.context))).await?;
+        Consent::default().check_losses(&preview.losses)?;
         let is_uncertain = self.is_uncertain(&preview.plan);
         for step in &preview.plan.steps {
             if let Step::Remove { machine, .. } = step {

@@ -106,6 +106,11 @@ impl Player {
             {
                 change::start(&cluster?, context).execute().await.map(drop)
             }
+            // The ledger still fails if the data exists.
+            ClusterError::Guarded { reason, .. } if reason.text.contains("was deleted") => {
+                spec.accepts_data_loss = true;
+                Ok(())
+            }
             ClusterError::NoSwarm { doubt: SwarmConflict::NoQuorum { .. }, .. } => {
                 self.recover(false, runner).await
             }

@@ -65,7 +65,6 @@ services:
 volumes: {{data: {{}}}}"
     );
     let mut deployment = Deployment::new(load_named_stack(stack, text), Workflow::default());
-    deployment.pins_volumes = true;
     deployment.options.prunes = true;
     deployment.options.rolls_back = true;
     deployment
@@ -221,9 +220,8 @@ async fn a_rollback_does_not_wait_for_a_dependency_whose_node_is_down() {
         .dependencies
         .insert("shop_web".into(), [("shop_db".into(), Condition::Healthy)].into());
     for version in ["one", "two"] {
-        let mut deployment =
+        let deployment =
             Deployment::new(describe_version("shop", version, "").project, workflow.clone());
-        deployment.pins_volumes = true;
         site.run_deployment(&deployment).await.unwrap();
     }
     let stop = Command::Power { machine: 1, power: Power::Cut, force: true };

@@ -203,7 +203,6 @@ impl Version {
         }
         let mut deployment =
             Deployment::new(load_named_stack(stack, file.to_string()), Workflow::default());
-        deployment.pins_volumes = true;
         deployment.options.rolls_back = true;
         deployment
     }

@@ -1,6 +1,9 @@
-//! The volumes of a simulated engine, and what skep's scripts do with their directories.
+//! The volumes and directories of a simulated machine, and what skep's scripts do with them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    hash::{DefaultHasher, Hash as _, Hasher as _},
+};
 
 use serde_json::{Value, json};
 use skep_engine::memory::Asked;
@@ -8,6 +11,7 @@ use skep_guest::{
     Command,
     fake::{input_of, words_of},
 };
+use skep_service::kept::name_volume;
 use skep_swarm::fake::RunningTask;
 
 use crate::guest::Output;
@@ -22,13 +26,40 @@ pub(crate) struct Volumes {
     names: BTreeSet<String>,
     /// By path.
     directories: BTreeMap<String, Log>,
+    /// The new path of each directory that was renamed under a running task, whose mount follows it.
+    adopted: BTreeMap<String, String>,
+}
+
+/// A mount of a task.
+pub(crate) struct Mounted {
+    /// The name of the volume, or the path on the machine.
+    pub(crate) source: String,
+    /// The name under which the next task must find the data. It differs for an anonymous volume.
+    pub(crate) lasting_name: String,
+    target: String,
 }
 
 fn data_path(name: &str) -> String {
-    format!("{ROOT}/volumes/{name}/_data")
+    if name.starts_with('/') { name.into() } else { format!("{ROOT}/volumes/{name}/_data") }
 }
 
-/// Returns the volumes that a task mounts.
+/// Returns the mounts of a task, with its anonymous volumes.
+pub(crate) fn list_mounts(task: &RunningTask) -> impl Iterator<Item = Mounted> {
+    let spec = &task.service["Spec"];
+    let mounts = spec["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
+    mounts.into_iter().flatten().map(|mount| {
+        let target = mount["Target"].as_str().unwrap().to_owned();
+        if let Some(source) = mount["Source"].as_str().filter(|source| !source.is_empty()) {
+            return Mounted { source: source.into(), lasting_name: source.into(), target };
+        }
+        let mut hasher = DefaultHasher::new();
+        (&task.id, &target).hash(&mut hasher);
+        let lasting_name = name_volume(spec["Name"].as_str().unwrap(), &target);
+        Mounted { source: format!("{:064x}", hasher.finish()), lasting_name, target }
+    })
+}
+
+/// Returns the sources that the specification of a task names.
 pub(crate) fn list_mounted(task: &RunningTask) -> impl Iterator<Item = &str> {
     let mounts = task.service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
     mounts.into_iter().flatten().filter_map(|mount| mount["Source"].as_str())
@@ -41,8 +72,18 @@ impl Volumes {
 
     /// Returns the content of a volume, which is created if it is missing.
     pub(crate) fn open(&mut self, name: &str) -> &mut Log {
-        self.names.insert(name.into());
-        self.directories.entry(data_path(name)).or_default()
+        self.names.extend((!name.starts_with('/')).then(|| name.to_owned()));
+        let path = data_path(name);
+        self.directories.entry(self.adopted.get(&path).cloned().unwrap_or(path)).or_default()
+    }
+
+    /// Deletes the anonymous volumes of the tasks that have ended, as an engine does with their containers.
+    pub(crate) fn remove_anonymous(&mut self, tasks: &[RunningTask]) {
+        for name in &Vec::from_iter(self.names.iter().filter(|name| name.len() == 64).cloned()) {
+            if !tasks.iter().flat_map(list_mounts).any(|mount| mount.source == *name) {
+                self.remove(name);
+            }
+        }
     }
 
     /// Deletes a volume, as a cleanup on its node does.
@@ -51,11 +92,11 @@ impl Volumes {
         self.directories.remove(&data_path(name));
     }
 
-    /// Whether any volume has all of a log.
+    /// Whether any volume, or any directory that is not the engine's, has all of a log.
     pub(crate) fn has(&self, log: &Log) -> bool {
-        let mut contents =
-            self.names.iter().filter_map(|name| self.directories.get(&data_path(name)));
-        contents.any(|content| content.starts_with(log))
+        let volumes = self.names.iter().filter_map(|name| self.directories.get(&data_path(name)));
+        let outside = self.directories.iter().filter(|(path, _)| !path.starts_with(ROOT));
+        volumes.chain(outside.map(|(_, content)| content)).any(|content| content.starts_with(log))
     }
 
     /// Answers a request about volumes or containers to an engine with these tasks; `None` for other requests.
@@ -80,7 +121,9 @@ impl Volumes {
             "GET /containers/json" => {
                 let passes = |task: &&RunningTask| {
                     !query.contains("filters=")
-                        || list_mounted(task).any(|name| query.contains(&format!("%22{name}%22")))
+                        || list_mounts(task).any(|mount| {
+                            query.contains(&format!("%22{}%22", mount.source.replace('/', "%2F")))
+                        })
                 };
                 (200, tasks.iter().filter(passes).map(describe_container).collect())
             }
@@ -93,7 +136,7 @@ impl Volumes {
             _ if path.starts_with("DELETE /containers/") => (409, json!({ "message": "it runs" })),
             _ => {
                 let name = path.strip_prefix("DELETE /volumes/")?;
-                if tasks.iter().flat_map(list_mounted).any(|mounted| mounted == name) {
+                if tasks.iter().flat_map(list_mounts).any(|mount| mount.source == name) {
                     return Some((409, json!({ "message": "volume is in use" })));
                 }
                 self.remove(name);
@@ -102,11 +145,15 @@ impl Volumes {
         })
     }
 
-    /// Runs a script about a volume; `None` for other commands.
+    /// Runs a script about volumes or directories; `None` for other commands.
     pub(crate) fn run(&mut self, command: &Command) -> Option<Output> {
-        let (verb, _) = command.what().split_once(" volume ")?;
-        let paths: Vec<_> =
-            words_of(command).iter().filter(|word| word.starts_with(ROOT)).collect();
+        let what = command.what();
+        let verb = match what.split_once(" volume ").or(what.split_once(" directory /")) {
+            Some((verb, _)) => verb,
+            None => what.strip_suffix(" directories")?,
+        };
+        let is_path = |word: &&String| word.starts_with(ROOT) || word.starts_with("/srv/");
+        let paths = Vec::from_iter(words_of(command).iter().filter(is_path));
         let stdout = self.run_script(verb, &paths, command);
         Some(Output {
             code: stdout.is_none().into(),
@@ -123,6 +170,38 @@ impl Volumes {
         let content = self.directories.get(paths[0]);
         match verb {
             "reading" | "verifying" => return Some(json!(content?).to_string()),
+            "looking for" => {
+                let describe = |path: &&String| match self.directories.get(*path) {
+                    None => "missing\n",
+                    Some(log) if log.is_empty() => "empty\n",
+                    Some(_) => "filled\n",
+                };
+                return Some(paths.iter().map(describe).collect());
+            }
+            "creating" => {
+                for path in paths {
+                    self.open(path);
+                }
+            }
+            "locating" => {
+                return Some(format!("{}\n/\n/\n{}", paths[0], content.map_or("", |_| "exists")));
+            }
+            "finding earlier copies of" => {
+                let earlier = self.directories.keys().filter(|path| path.starts_with(paths[0]));
+                return Some(earlier.map(|path| path.clone() + "\n").collect());
+            }
+            "adopting" => {
+                self.rename(paths[0], paths[1])?;
+                self.adopted.insert(paths[0].clone(), paths[1].clone());
+            }
+            "listing" if paths[0].ends_with(".adopted") => {
+                return Some(
+                    self.adopted
+                        .get(paths[0].trim_end_matches(".adopted"))
+                        .cloned()
+                        .unwrap_or_default(),
+                );
+            }
             "listing" => {
                 return Some(content.and_then(|log| log.first()).map_or("", |_| "log").into());
             }
@@ -136,7 +215,13 @@ impl Volumes {
                 self.directories.insert(paths[0].clone(), log);
             }
             "discarding" => drop(self.directories.remove(paths[0])),
-            "replacing" => self.rename(paths[0], paths[1])?,
+            "replacing" => {
+                content?;
+                if let Some(aside) = paths.get(2) {
+                    self.rename(paths[1], &format!("{aside}{}", self.directories.len()));
+                }
+                self.rename(paths[0], paths[1])?;
+            }
             "renaming" => {
                 self.rename(paths[0], paths[1])?;
                 self.directories.insert(paths[0].clone(), Log::new());
@@ -155,13 +240,14 @@ impl Volumes {
 
     /// Returns a note and an archive for each volume, as records of 64 KiB.
     fn export(&self, words: &[String]) -> Option<String> {
-        let [_, token, _, _, names @ ..] = &words[words.iter().position(|word| word == ROOT)?..]
+        let [_, token, _, _, sources @ ..] =
+            &words[words.iter().position(|word| word == ROOT)?..]
         else {
             return None;
         };
         let pad = |text: String| text.clone() + &" ".repeat((64 << 10) - text.len());
-        let records = names.iter().map(|name| {
-            let log = json!(self.directories.get(&data_path(name))?);
+        let records = sources[sources.len() / 2..].iter().map(|path| {
+            let log = json!(self.directories.get(self.adopted.get(path).unwrap_or(path))?);
             Some(pad(format!("{token} archive")) + &pad(log.to_string()))
         });
         records.collect()
@@ -177,8 +263,10 @@ impl Volumes {
 }
 
 fn describe_container(task: &RunningTask) -> Value {
-    let mount =
-        |name| json!({ "Type": "volume", "Name": name, "Destination": "/data", "RW": true });
+    let mount = |Mounted { source, target, .. }| match source.starts_with('/') {
+        true => json!({ "Type": "bind", "Source": source, "Destination": target, "RW": true }),
+        false => json!({ "Type": "volume", "Name": source, "Destination": target, "RW": true }),
+    };
     json!({
         "Id": task.container,
         "State": "running",
@@ -187,6 +275,6 @@ fn describe_container(task: &RunningTask) -> Value {
             "com.docker.swarm.service.id": task.service["ID"],
             "com.docker.swarm.service.name": task.service["Spec"]["Name"],
         },
-        "Mounts": Vec::from_iter(list_mounted(task).map(mount)),
+        "Mounts": Vec::from_iter(list_mounts(task).map(mount)),
     })
 }

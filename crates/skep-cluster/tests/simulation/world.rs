@@ -225,6 +225,7 @@ impl World {
         if let Some(observer) = observer {
             observer(&tasks);
         }
+        machines.values_mut().for_each(|one| one.guest.volumes.remove_anonymous(&tasks));
         ledger.check_disks(
             &machines.values().map(|one| (one.id.machine.as_str(), &one.guest.volumes)),
         );

@@ -13,7 +13,11 @@ use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::scaled;
 use skep_engine::{Engine, EngineError};
 use skep_model::{MachineName, MachineState};
-use skep_service::api::{Container, Volume};
+use skep_service::{
+    api::{Container, Volume},
+    storage::{self, Storage},
+    writers::describe_source,
+};
 use tokio_util::sync::CancellationToken;
 
 /// An engine reads the size of every file for it.
@@ -22,14 +26,11 @@ pub(super) const SIZE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// A warning about data does not wait longer for an engine.
 pub const WARNING_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Sockets, devices and the kernel's files, which no task expects to keep.
-const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
-
 /// Where data is, and who finds it again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DataKind {
-    /// A volume in the engine's directory. Only these are pinned and moved.
+    /// A volume in the engine's directory.
     Named,
     /// The same, but of one container. The next task gets an empty one.
     Anonymous,
@@ -37,7 +38,7 @@ pub enum DataKind {
     Device,
     /// A directory or file of the node that a task binds, and may write to.
     Directory,
-    /// A volume that is not on the node's disks: of another driver, a server, this host, or in memory.
+    /// A volume or directory that is not on the node's disks: of another driver, a server, this host, or in memory.
     Remote,
 }
 
@@ -70,6 +71,21 @@ pub struct TaskMount {
 }
 
 impl Data {
+    /// Returns data that nothing is known to use.
+    pub(super) fn new(kind: DataKind, name: &str, node: &str, details: Value) -> Self {
+        Self {
+            kind,
+            name: name.into(),
+            node: node.into(),
+            services: BTreeSet::new(),
+            is_pinned: false,
+            mounts: BTreeSet::new(),
+            is_mounted: false,
+            has_container: false,
+            details,
+        }
+    }
+
     /// Whether it is lost with its node's disks, and worth a word: the anonymous volumes of ended tasks are not.
     pub fn is_stored(&self) -> bool {
         match self.kind {
@@ -82,6 +98,14 @@ impl Data {
     /// Whether a service finds it again, but only on this node.
     pub fn needs_its_node(&self) -> bool {
         matches!(self.kind, DataKind::Named | DataKind::Device | DataKind::Directory)
+    }
+
+    /// Returns its path on the node, unless it is in the engine's directory.
+    pub fn find_path(&self) -> Option<&str> {
+        match self.kind {
+            DataKind::Directory => Some(&self.name),
+            _ => self.details["Options"]["device"].as_str(),
+        }
     }
 
     /// `shop_db, shop_web`
@@ -97,12 +121,11 @@ impl Data {
 impl fmt::Display for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.kind {
-            DataKind::Directory => write!(f, "directory {}", self.name),
             DataKind::Anonymous => {
                 write!(f, "anonymous volume {:.12}", self.name)?;
                 self.mounts.first().map_or(Ok(()), |mount| write!(f, " at {}", mount.target))
             }
-            _ => write!(f, "volume {}", self.name),
+            _ => f.write_str(&describe_source(&self.name)),
         }
     }
 }
@@ -112,22 +135,20 @@ pub fn is_anonymous(name: &str) -> bool {
     skep_node::backup::groups::is_anonymous(name)
 }
 
-/// Whether a path is on a node's own disks. `shared` are the directories of this host in its machine.
-fn is_on_disk(path: &str, shared: &[PathBuf]) -> bool {
-    let mut others = SYSTEM_PATHS.iter().map(Path::new).chain(shared.iter().map(PathBuf::as_path));
-    path.starts_with('/') && !others.any(|other| Path::new(path).starts_with(other))
+/// Whether a path of a machine is below one of the `shared` directories of this host.
+pub(super) fn is_shared(path: &str, shared: &[PathBuf]) -> bool {
+    shared.iter().any(|directory| Path::new(path).starts_with(directory))
 }
 
 /// Returns the kind of a volume, from the engine's description.
 pub fn classify_volume(name: &str, details: &Value, shared: &[PathBuf]) -> DataKind {
     let volume = Volume::read(details);
-    if volume.is_local() {
-        return if is_anonymous(name) { DataKind::Anonymous } else { DataKind::Named };
+    match (storage::classify_volume(&volume.driver, volume.device()), volume.device()) {
+        (Storage::Data, None) if is_anonymous(name) => DataKind::Anonymous,
+        (Storage::Data, None) => DataKind::Named,
+        (Storage::Data, Some(path)) if !is_shared(path, shared) => DataKind::Device,
+        _ => DataKind::Remote,
     }
-    // Servers are `:/export` and `//host/share`.
-    let device = volume.options.get("device").filter(|path| !path.starts_with("//"));
-    let is_own = device.is_some_and(|path| path.starts_with("/dev/") || is_on_disk(path, shared));
-    if volume.driver == "local" && is_own { DataKind::Device } else { DataKind::Remote }
 }
 
 /// Returns an engine's volumes by name.
@@ -179,17 +200,7 @@ pub(super) fn collect_data(
     containers: &[Container],
     shared: &[PathBuf],
 ) -> Vec<Data> {
-    let create = |kind, name: &str, details| Data {
-        kind,
-        name: name.into(),
-        node: node.into(),
-        services: BTreeSet::new(),
-        is_pinned: false,
-        mounts: BTreeSet::new(),
-        is_mounted: false,
-        has_container: false,
-        details,
-    };
+    let create = |kind, name: &str, details| Data::new(kind, name, node, details);
     // The name of a volume has no slash, so it cannot clash with a directory.
     let mut all = BTreeMap::new();
     for (name, details) in volumes {
@@ -201,11 +212,12 @@ pub(super) fn collect_data(
         for mount in &container.mounts {
             let source = mount.source.as_str();
             let is_written = mount.kind == "bind" && mount.is_writable;
-            if is_written && service.is_some() && is_on_disk(source, shared) {
+            let is_on_disk = !storage::is_system_path(source) && !is_shared(source, shared);
+            if is_written && service.is_some() && is_on_disk {
                 all.entry(source.into())
                     .or_insert_with(|| create(DataKind::Directory, source, Value::Null));
             }
-            let Some(data) = all.get_mut(mount.name.as_deref().unwrap_or(source)) else {
+            let Some(data) = all.get_mut(mount.name_or_path()) else {
                 continue;
             };
             data.is_mounted |= is_live;

@@ -1,9 +1,10 @@
 //! Reads and writes the files of volumes, with GNU tar on their nodes.
 //!
 //! New data is unpacked beside the volumes, and takes its place with one `rename`. Data that is there already becomes the volume
-//! `NAME.old`. So a volume is never partly written, and nothing is deleted.
+//! `NAME.old`. So a volume is never partly written, and nothing is deleted. `outside.rs` does the same for directories.
 
 pub(super) mod moment;
+mod outside;
 mod undo;
 
 use std::{path::Path, time::Duration};
@@ -13,13 +14,18 @@ use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAcc
 use skep_context::{Context, break_if, poll_for};
 use skep_engine::Engine;
 use skep_guest::{Command, Guest, GuestError};
-use skep_service::api::{Id, Volume};
+use skep_service::{
+    api::Id,
+    storage::{encode_source, is_path},
+    writers::describe_source,
+};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, duplex, empty, sink};
 use tokio_util::sync::CancellationToken;
 
+use self::outside::OutsidePath;
 use super::{
-    ArchiveKind, VolumePlace, delete_volume, is_of_services, list_containers, list_of_engine,
-    refuse_backup,
+    ArchiveKind, DataKind, VolumePlace, classify_volume, delete_volume, is_of_services,
+    list_containers, list_of_engine, refuse_backup,
 };
 
 /// The size of buffers between a reader and a writer, in bytes.
@@ -39,9 +45,15 @@ archive() {
 }
 "#;
 
-/// tar ends with 1 if a file has changed meanwhile.
-const PACK: &str =
-    r#"archive --create --sparse --warning=no-file-ignored --directory="$1" . || [ $? = 1 ]"#;
+/// tar ends with 1 if a file has changed meanwhile. A single file gets the name by which `outside.rs` knows it.
+const PACK: &str = r#"
+if [ -f "$1" ]; then
+    set -- --directory="${1%/*}/" --transform='s|.*|.skep-file|' "./${1##*/}"
+else
+    set -- --directory="$1" .
+fi
+archive --create --sparse --warning=no-file-ignored "$@" || [ $? = 1 ]
+"#;
 
 /// tar only warns of absolute paths and of attributes that it cannot set, and only its block numbers show a missing end.
 /// The lock waits for that of an interrupted command.
@@ -65,6 +77,8 @@ sync -f "$1"
 
 /// Prints a digest of all names, types, modes, owners, link targets and contents.
 const DIGEST: &str = r#"
+[ ! -f "$1/.skep-file" ] || set -- "$1/.skep-file"
+[ ! -f "$1" ] || { stat -c '%a %u %g' "$1"; cksum <"$1"; exit; }
 cd "$1"
 export LC_ALL=C
 names=$(find . ! -type s -printf '%p %y %m %U %G %l\0' | sort -z | sha256sum)
@@ -76,13 +90,23 @@ echo "$names $contents"
 /// Replaces an empty directory, and with a third argument leaves one behind. A volume without one is unusable.
 const RENAME: &str = r#"mv -T "$1" "$2"; [ $# = 2 ] || mkdir "$1"; sync -f "$2""#;
 
-/// A volume on a node with a login.
+/// Renames a directory that is in use, once. The mark beside it is deleted with its volume.
+const ADOPT: &str = r#"mv -T "$1" "$2"; touch "$1.adopted"; mkdir "$1"; sync -f "$2""#;
+
+const LIST: &str = r#"
+[ ! -f "$1" ] || echo "$1"
+[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit
+"#;
+
+/// A volume, a directory or a file on a node with a login.
 pub struct VolumeFiles {
     place: VolumePlace,
     engine: Engine,
     guest: Guest,
     /// The engine's data directory.
     root: String,
+    /// Where its files are, unless they are in the engine's directory.
+    outside: Option<OutsidePath>,
     /// The services whose tasks may keep it mounted while its files are replaced.
     shared_with: Vec<Id>,
 }
@@ -127,13 +151,14 @@ impl VolumeFiles {
         let is_valid = (2..240).contains(&name.len())
             && name.starts_with(|first: char| first.is_ascii_alphanumeric())
             && name.chars().all(|one| one.is_ascii_alphanumeric() || "_.-".contains(one));
-        if !is_valid {
+        if !is_valid && !is_path(name) {
             return Err(ClusterError::request(format!(
                 "invalid volume name `{name}`: use two or more letters, digits, `_`, `.` and `-`"
             )));
         }
         let root = engine.info(cancel).await?.data_root;
-        Ok(Self { place, engine, guest, root, shared_with: Vec::new() })
+        let files = Self { place, engine, guest, root, outside: None, shared_with: Vec::new() };
+        Ok(Self { outside: Box::pin(files.locate_outside(cancel)).await?, ..files })
     }
 
     /// Lets the tasks of these services keep the volume mounted: they do not count as its users.
@@ -147,24 +172,43 @@ impl VolumeFiles {
         format!("{}/volumes/{name}/_data", self.root)
     }
 
+    /// Returns the directory or file of the node that has its data.
+    fn own_path(&self) -> String {
+        match &self.outside {
+            Some(outside) => outside.path.clone(),
+            None => self.data_path(&self.place.name),
+        }
+    }
+
     /// Returns the directory whose files [`commit`](Self::commit) gives to the volume.
     #[doc(hidden)]
     pub fn staging_path(&self) -> String {
-        format!("{}/skep-incoming/{}", self.root, self.place.name)
+        let name = encode_source(&self.place.name);
+        match self.outside.as_ref().and_then(|outside| outside.file_system.as_ref()) {
+            Some(directory) => format!("{directory}/.skep-incoming/{name}"),
+            None => format!("{}/skep-incoming/{name}", self.root),
+        }
     }
 
     fn script(&self, verb: &str, text: &str) -> Command {
-        Command::script(format!("{verb} volume {}", self.place.name), text)
-            .as_root()
-            .exact_deadline(TRANSFER_TIMEOUT)
+        let prelude = self.outside.as_ref().map_or("", |outside| &outside.prelude);
+        let what = format!("{verb} {}", describe_source(&self.place.name));
+        Command::script(what, format!("{prelude}{text}")).as_root().exact_deadline(TRANSFER_TIMEOUT)
     }
 
     /// Returns the engine's description, if the volume exists.
     pub async fn inspect(&self, cancel: &CancellationToken) -> Result<Option<Value>, ClusterError> {
-        match list_of_engine(&self.engine, false, cancel).await?.remove(&self.place.name) {
-            Some(details) if !Volume::read(&details).is_local() => Err(ClusterError::request(
-                format!("the data of volume {} is not on its node", self.place),
-            )),
+        let name = &self.place.name;
+        if is_path(name) {
+            return Ok(self.outside.as_ref().is_some_and(|one| one.exists).then_some(Value::Null));
+        }
+        match list_of_engine(&self.engine, false, cancel).await?.remove(name) {
+            Some(details) if classify_volume(name, &details, &[]) == DataKind::Remote => {
+                Err(ClusterError::request(format!(
+                    "the data of volume {} is not on its node",
+                    self.place
+                )))
+            }
             found => Ok(found),
         }
     }
@@ -205,8 +249,7 @@ impl VolumeFiles {
         output: impl AsyncWrite + Unpin + Send,
         cancel: &CancellationToken,
     ) -> Result<(), GuestError> {
-        let pack =
-            self.script("reading", &format!("{TAR}{PACK}")).arg(self.data_path(&self.place.name));
+        let pack = self.script("reading", &format!("{TAR}{PACK}")).arg(self.own_path());
         Box::pin(self.guest.run_piped(&pack, empty(), output, cancel)).await
     }
 
@@ -255,6 +298,11 @@ impl VolumeFiles {
         // From here on, an interruption would leave the volume empty.
         let name = &self.place.name;
         let lasting = &CancellationToken::new();
+        if self.outside.is_some() {
+            return self
+                .replace_outside(&self.staging_path(), "old", context.ended_by(lasting))
+                .await;
+        }
         self.set_aside(context.ended_by(lasting)).await?;
         self.engine
             .post_json("/volumes/create", &[], &json!({"Name": name, "Labels": labels}), lasting)
@@ -267,10 +315,39 @@ impl VolumeFiles {
     /// Returns whether the volume exists, and is not empty.
     #[doc(hidden)]
     pub async fn has_files(&self, cancel: &CancellationToken) -> Result<bool, ClusterError> {
-        let list = self
-            .script("listing", r#"[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit"#)
-            .arg(self.data_path(&self.place.name));
-        Ok(!self.guest.run(&list, cancel).await?.stdout.is_empty())
+        self.has_files_at(self.own_path(), cancel).await
+    }
+
+    async fn has_files_at(
+        &self,
+        path: String,
+        cancel: &CancellationToken,
+    ) -> Result<bool, ClusterError> {
+        Ok(!self
+            .guest
+            .run(&self.script("listing", LIST).arg(path), cancel)
+            .await?
+            .stdout
+            .is_empty())
+    }
+
+    /// Makes the directory of an `anonymous` volume of the same node its own, unless that has happened already.
+    pub(super) async fn take_files_of(
+        &self,
+        anonymous: &Self,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
+        if self.has_files_at(format!("{}.adopted", anonymous.own_path()), cancel).await? {
+            return Ok(());
+        }
+        self.check_unused(cancel).await?;
+        self.set_aside(context).await?;
+        self.engine
+            .post_json("/volumes/create", &[], &json!({"Name": self.place.name}), cancel)
+            .await?;
+        let adopt = self.script("adopting", ADOPT).args([anonymous.own_path(), self.own_path()]);
+        Ok(self.guest.run(&adopt, cancel).await.map(drop)?)
     }
 
     /// Moves the volume's files, if it has any, to a new volume that no service names.
@@ -319,7 +396,7 @@ impl VolumeFiles {
         target.check_unused(cancel).await?;
         let step = context.events.step(
             &self.place.node,
-            format!("copying volume {} to {}", self.place.name, target.place),
+            format!("copying {} to {}", describe_source(&self.place.name), target.place),
         );
         let copied = async {
             let (writer, reader) = duplex(BUFFER);
@@ -331,7 +408,7 @@ impl VolumeFiles {
                 _ => step.progress("verifying"),
             }
             let digests = (
-                self.digest(self.data_path(&self.place.name), cancel),
+                self.digest(self.own_path(), cancel),
                 target.digest(target.staging_path(), cancel),
             );
             let (original, copy) = tokio::try_join!(digests.0, digests.1)?;

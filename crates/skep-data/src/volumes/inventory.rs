@@ -1,6 +1,9 @@
 //! The data of all nodes of a swarm, the services that mount it, and its current copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
 use skep_access::{
     ClusterError,
@@ -9,12 +12,16 @@ use skep_access::{
 use skep_context::scaled;
 use skep_service::{
     api::{Service, Task, TaskState, Volume},
-    pins::{VolumeGroup, format_label, group_volumes, is_pinned, uses_volume},
+    pins::{VolumeGroup, declines_pins, format_label, group_volumes, is_pinned, uses_volume},
+    storage::is_path,
 };
 use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
-use super::contents::{Data, DataKind, WARNING_TIMEOUT, list_shared, read_engine};
+use super::{
+    contents::{Data, DataKind, WARNING_TIMEOUT, list_shared, read_engine},
+    probe::ProbedPath,
+};
 
 /// The data of a swarm's nodes. Every command that moves, restarts, removes or saves data asks it.
 #[derive(Debug)]
@@ -26,6 +33,10 @@ pub struct Inventory {
     pub nodes: Vec<Node>,
     pub services: Vec<Service>,
     pub tasks: Vec<Task>,
+    /// What the nodes have at the paths of directories and devices, by their sources. Without logins it is empty.
+    pub(super) paths: BTreeMap<String, ProbedPath>,
+    /// The directories of this host in the machines.
+    pub(super) shared: Vec<PathBuf>,
 }
 
 /// How much an inventory asks of the engines.
@@ -63,6 +74,16 @@ impl Inventory {
         depth: Depth,
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
+        Self::take_for(access, &[], depth, cancel).await
+    }
+
+    /// As [`take`](Self::take), and also looks for the directories of `planned` services.
+    pub async fn take_for(
+        access: &SwarmAccess,
+        planned: &[Service],
+        depth: Depth,
+        cancel: &CancellationToken,
+    ) -> Result<Self, ClusterError> {
         let answers = access.ask_nodes(cancel, |node| async move {
             let shared = access.cluster.as_ref().and_then(|cluster| {
                 Some(list_shared(cluster, cluster.record().machine(&node.name)?))
@@ -79,7 +100,13 @@ impl Inventory {
             tokio::join!(Box::pin(answers), client.list(cancel), client.tasks(&[], cancel));
         let NodeAnswers { answered, silent } = answers?;
         let data = answered.into_iter().map(|(node, data)| (node.id.clone(), data)).collect();
-        Ok(Self::new(data, silent, access.nodes.clone(), services?, tasks?))
+        let mut inventory = Self::new(data, silent, access.nodes.clone(), services?, tasks?);
+        if let Some(cluster) = &access.cluster {
+            let machines = cluster.record().machines.iter();
+            inventory.shared = machines.flat_map(|machine| list_shared(cluster, machine)).collect();
+            Box::pin(inventory.probe_paths(access, planned, cancel)).await?;
+        }
+        Ok(inventory)
     }
 
     /// Completes what the engines know with the pins and the services.
@@ -90,23 +117,32 @@ impl Inventory {
         services: Vec<Service>,
         tasks: Vec<Task>,
     ) -> Self {
-        let mut all = Vec::new();
+        let mut inventory = Self {
+            data: Vec::new(),
+            silent,
+            nodes,
+            services,
+            tasks,
+            paths: BTreeMap::new(),
+            shared: Vec::new(),
+        };
         for (id, own) in answered {
-            let node = nodes.iter().find(|node| node.id == id);
-            for mut data in own {
-                let label = format_label(&data.name);
-                data.is_pinned = node.is_some_and(|node| node.labels.contains_key(&label));
-                let users = services.iter().map(|service| &service.spec).filter(|spec| {
-                    uses_volume(spec, &data.name)
-                        && (data.is_pinned || !is_pinned(spec, &data.name))
-                });
-                let users: Vec<_> = users.map(|spec| spec.name.clone()).collect();
-                data.services.extend(users);
-                all.push((id.clone(), data));
-            }
+            own.into_iter().for_each(|data| inventory.add_data(&id, data));
         }
-        all.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
-        Self { data: all, silent, nodes, services, tasks }
+        inventory.data.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
+        inventory
+    }
+
+    pub(super) fn add_data(&mut self, id: &NodeId, mut data: Data) {
+        let label = format_label(&data.name);
+        data.is_pinned =
+            self.nodes.iter().any(|node| node.id == *id && node.labels.contains_key(&label));
+        let users = self.services.iter().map(|service| &service.spec).filter(|spec| {
+            uses_volume(spec, &data.name) && (data.is_pinned || !is_pinned(spec, &data.name))
+        });
+        let users: Vec<_> = users.map(|spec| spec.name.clone()).collect();
+        data.services.extend(users);
+        self.data.push((id.clone(), data));
     }
 
     /// Returns the data of the nodes that have answered.
@@ -122,23 +158,60 @@ impl Inventory {
         self.silent.iter().find(|one| one.name == node && all_are).map(ToString::to_string)
     }
 
-    /// Returns the nodes of each named volume.
+    /// Returns the nodes of each volume, and of each directory that is not empty.
     pub(super) fn list_copies(&self) -> BTreeMap<String, BTreeSet<NodeId>> {
         let mut copies = BTreeMap::<_, BTreeSet<_>>::new();
         for (node, data) in &self.data {
-            if matches!(data.kind, DataKind::Named | DataKind::Anonymous) {
+            if data.kind != DataKind::Remote && !self.paths.contains_key(&data.name) {
                 copies.entry(data.name.clone()).or_default().insert(node.clone());
             }
         }
+        for (source, probed) in &self.paths {
+            copies.insert(source.clone(), probed.list_holders().cloned().collect());
+        }
+        copies.retain(|_, nodes| !nodes.is_empty());
         copies
     }
 
-    /// Groups the volumes of services that can be pinned and moved.
+    /// Returns whether a node that has answered has a volume, or files in a directory.
+    pub fn has_data(&self, source: &str) -> bool {
+        match self.paths.get(source) {
+            Some(probed) => probed.list_holders().next().is_some() || probed.is_shared(),
+            None => self.list_data().any(|data| data.name == source),
+        }
+    }
+
+    /// Returns whether a task that the swarm still lists has mounted a source.
+    pub fn was_mounted(&self, source: &str) -> bool {
+        self.tasks.iter().any(|task| {
+            task.status.container_status.as_ref().is_some_and(|one| !one.container_id.is_empty())
+                && task.spec.container_spec.mounts().any(|mount| mount.source == source)
+        })
+    }
+
+    /// Groups the data of services that can be pinned.
     pub fn group_volumes(&self, services: &[Service]) -> Vec<VolumeGroup> {
-        let others = self
-            .list_data()
-            .filter(|data| matches!(data.kind, DataKind::Device | DataKind::Remote));
-        group_volumes(services, &others.map(|data| data.name.clone()).collect())
+        group_volumes(services, &self.list_remote(services))
+    }
+
+    /// Returns each volume or directory of which the running tasks of one service use several copies, with that service
+    /// and these copies.
+    pub fn list_diverged(&self) -> Vec<(Service, Vec<&Data>)> {
+        let mut found = Vec::new();
+        for group in self.group_volumes(&self.services) {
+            for service in group.services.iter().filter(|one| !declines_pins(&one.spec)) {
+                for source in group.list_mounted(&service.spec) {
+                    let is_used = |data: &&Data| {
+                        data.name == *source
+                            && data.mounts.iter().any(|mount| mount.service == service.spec.name)
+                    };
+                    let copies = Vec::from_iter(self.list_data().filter(is_used));
+                    let is_split = copies.len() > 1 && !is_pinned(&service.spec, source);
+                    found.extend(is_split.then(|| (service.clone(), copies)));
+                }
+            }
+        }
+        found
     }
 
     /// Whether only the disks can tell where a group's data is, because a volume has no pin and no task has used it.
@@ -165,7 +238,7 @@ impl Inventory {
         }
     }
 
-    /// Returns the copies that a service with one task has left: it runs with a newer one, or has run with both. Copies
+    /// Returns the copies of volumes that a service has left: it runs with a newer one, or has run with both. Copies
     /// that are known to be empty do not count.
     pub fn list_stray_copies(&self) -> Vec<StrayCopy<'_>> {
         let mut found = Vec::new();
@@ -182,11 +255,11 @@ impl Inventory {
                 let mut users = data.mounts.iter().map(|mount| &mount.service);
                 users.any(|user| group.services.iter().any(|one| one.spec.name == *user))
             };
-            for volume in &group.volumes {
+            for volume in group.volumes.iter().filter(|source| !is_path(source)) {
                 let copies = self.data.iter().filter(|(_, data)| data.name == *volume);
                 let used = copies.clone().map(|(_, data)| data).filter(|data| is_used(data));
                 let Some(used) = used.max_by_key(|data| read_creation(data)) else { continue };
-                for (node, left) in copies.filter(|(_, data)| data.node != used.node) {
+                for (node, left) in copies.filter(|(_, data)| !is_used(data)) {
                     // A global service creates a copy on every node.
                     let is_older = !left.is_mounted && read_creation(left) <= read_creation(used);
                     if (is_older || has_run_on(node)) && left.size() != Some(0) {

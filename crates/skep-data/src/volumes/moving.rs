@@ -15,12 +15,14 @@ use skep_context::Context;
 use skep_service::{
     api::{Mode, Service, Task},
     pins::{HERE, MOVING, VolumeGroup, format_label, uses_volume},
+    storage::is_path,
+    writers::describe_source,
 };
 use skep_swarm::{Node, NodeId};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Data, Depth, Inventory, VolumePlace, data::VolumeFiles, is_of_services, label_node,
+    DataKind, Depth, Inventory, VolumePlace, data::VolumeFiles, is_of_services, label_node,
     list_containers,
 };
 
@@ -31,8 +33,6 @@ pub struct VolumeMove {
     pub group: VolumeGroup,
     pub from: String,
     pub to: String,
-    /// The other data of its services, which stays on the source.
-    pub left_behind: Vec<Data>,
     /// The global services that mount the volumes. They keep running, and restart afterwards to see the new files.
     agents: Vec<Service>,
 }
@@ -64,7 +64,7 @@ pub async fn plan_moves(
                 || !inventory.list_copies().contains_key(name)
             {
                 return Err(ClusterError::request(format!(
-                    "{name} is not a local volume of services with one task"
+                    "{name} is not a local volume that keeps its services on one node"
                 )));
             }
             groups.push(VolumeGroup::default());
@@ -84,6 +84,7 @@ pub async fn plan_moves(
         let Some(from) = interrupted.or_else(|| holders.iter().copied().find(is_source)) else {
             continue;
         };
+        refuse_fixed_data(&inventory, &group, from)?;
         let others = nodes.iter().filter(|node| {
             !leaving.contains(&node.id) && access.find_node(node.id.as_str()).is_ok()
         });
@@ -133,10 +134,40 @@ pub async fn plan_moves(
         }
         let from = source.name.clone();
         let to = target.name.clone();
-        let left_behind = list_left_behind(&inventory, &group, &from);
-        moves.push(VolumeMove { group, from, to, left_behind, agents });
+        moves.push(VolumeMove { group, from, to, agents });
     }
     Ok(moves)
+}
+
+/// Refuses to move services away from data that is not in the engine's directory, or has no name yet.
+fn refuse_fixed_data(
+    inventory: &Inventory,
+    group: &VolumeGroup,
+    from: &Node,
+) -> Result<(), ClusterError> {
+    if let Some(adoption) = group.services.iter().find_map(|one| inventory.plan_adoption(one)) {
+        let service = &adoption.service.spec.name;
+        return Err(ClusterError::refusal(
+            format!("{service} has data in an anonymous volume at {}", adoption.format_targets()),
+            format!("restart {service} first, which gives that volume a name"),
+        ));
+    }
+    let is_fixed = |source: &&String| {
+        is_path(source)
+            || inventory
+                .list_data()
+                .any(|data| data.name == **source && data.kind == DataKind::Device)
+    };
+    let Some(source) = group.volumes.iter().find(is_fixed) else { return Ok(()) };
+    let data = describe_source(source);
+    Err(ClusterError::refusal(
+        format!(
+            "{} needs {data}, which skep does not move from {}",
+            group.format_services(),
+            from.called()
+        ),
+        "copy it yourself, and move its pin (volumes.md#move-a-directory)",
+    ))
 }
 
 /// Refuses a node on which a service of the group could not run. One without tasks may get other constraints later.
@@ -162,16 +193,6 @@ fn list_agents(group: &VolumeGroup, services: &[Service]) -> Vec<Service> {
         spec.mode == Mode::Global {} && group.volumes.iter().any(|name| uses_volume(spec, name))
     };
     services.iter().filter(is_agent).cloned().collect()
-}
-
-fn list_left_behind(inventory: &Inventory, group: &VolumeGroup, source: &str) -> Vec<Data> {
-    let stays = |data: &&Data| {
-        data.node == source
-            && data.is_stored()
-            && !group.volumes.contains(&data.name)
-            && group.services.iter().any(|one| data.services.contains(&one.spec.name))
-    };
-    inventory.list_data().filter(stays).cloned().collect()
 }
 
 /// Refuses volumes that a container mounts which the move neither stops nor restarts.
@@ -200,14 +221,11 @@ async fn check_containers(
 impl VolumeMove {
     /// Returns its lines in a plan, each with its consequence.
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
-        let Self { group, from, to, left_behind, agents } = self;
+        let Self { group, from, to, agents } = self;
         let text = format!("~ move volume {} from {from} to {to}", group.format_volumes());
         let mut steps = vec![(text, "its services stop meanwhile; the old copy stays")];
         steps.extend(agents.iter().map(|agent| {
             (format!("~ restart {}", agent.spec.name), "it then has the data on the new node only")
-        }));
-        steps.extend(left_behind.iter().map(|data| {
-            (format!("! {data} stays on {from}"), "the new tasks start without that data")
         }));
         steps
     }

@@ -5,6 +5,7 @@ use skep_access::connect::nodes::SilentNode;
 use skep_service::{
     api::{Container, Service, Task},
     pins::{HERE, add_constraint, format_label},
+    storage::{SCRATCH_LABEL, UNPINNED_LABEL},
 };
 use skep_swarm::Node;
 
@@ -78,8 +79,9 @@ fn take(
     )
 }
 
-fn list_effects(inventory: &Inventory, service: &Service, replace: bool) -> Vec<String> {
-    inventory.list_gaps(service, replace).into_iter().map(|gap| gap.effect).collect()
+fn list_gaps(inventory: &Inventory, service: &Service) -> Vec<(String, bool)> {
+    let gaps = inventory.list_gaps(service, std::slice::from_ref(service));
+    gaps.into_iter().map(|gap| (gap.effect, gap.is_loss)).collect()
 }
 
 #[test]
@@ -152,11 +154,15 @@ fn new_tasks_lack_the_data_that_other_nodes_have() {
         std::slice::from_ref(&app),
         &[task(&app, "a", "running")],
     );
-    for lacking in [service("web", Some(2), |_| {}), service("web", None, |_| {})] {
-        assert_eq!(
-            list_effects(&inventory, &lacking, false),
-            ["web may start tasks on other nodes than a, without the data of volume db"]
-        );
+    let decline = |spec: &mut Value| spec["Labels"][UNPINNED_LABEL] = "true".into();
+    for (lacking, is_loss) in [
+        (service("app", Some(2), |_| {}), true),
+        (service("app", Some(1), decline), false),
+        (service("app", None, |_| {}), false),
+    ] {
+        let effect = "app may start tasks on other nodes than a, without the data of volume db";
+        let lacking = Service { id: app.id.clone(), ..lacking };
+        assert_eq!(list_gaps(&inventory, &lacking), [(effect.into(), is_loss)]);
     }
     let constrain = |spec: &mut Value| {
         spec["TaskTemplate"]["Placement"] = json!({"Constraints": ["node.hostname==a"]});
@@ -166,7 +172,7 @@ fn new_tasks_lack_the_data_that_other_nodes_have() {
         service("web", Some(2), |spec| add_constraint(spec, "db")),
         service("web", Some(0), |_| {}),
     ] {
-        assert_eq!(list_effects(&inventory, &safe, true), [""; 0]);
+        assert_eq!(list_gaps(&inventory, &safe), []);
     }
 }
 
@@ -176,33 +182,45 @@ fn a_second_task_lacks_the_data_even_if_every_node_has_a_copy() {
     let copy = [volume("db", OLD)];
     let tasks = [task(&before, "a", "running")];
     let inventory = take((&copy, &[]), Some((&copy, &[])), &[before], &tasks);
-    let after = [service("app", Some(2), |_| {})];
-    let gaps = inventory.list_gaps_among(&after[0], &after, false);
-    assert_eq!(Vec::from_iter(gaps.iter().map(|gap| gap.lacks_pin)), [false]);
+    let gaps = list_gaps(&inventory, &service("app", Some(2), |_| {}));
+    assert!(matches!(gaps[..], [(_, true)]), "{gaps:?}");
 }
 
 #[test]
-fn only_a_replaced_task_loses_its_anonymous_volume() {
-    let name = "f".repeat(64);
-    let app = service("app", Some(1), |spec| spec["TaskTemplate"]["ContainerSpec"] = json!({}));
-    let running = [container("app", "running", &[mount(&name)])];
-    let inventory = take(
-        (&[volume(&name, OLD)], &running),
-        None,
-        std::slice::from_ref(&app),
-        &[task(&app, "b", "running")],
-    );
-    assert_eq!(inventory.list_gaps(&app, false), []);
-    assert_eq!(inventory.list_deleted_with(|_| false), []);
-    let deleted = inventory.list_deleted_with(|_| true).remove(0);
-    assert_eq!(deleted.effect, "removing app deletes its anonymous volume at /data");
-    assert_eq!(
-        Vec::from_iter(inventory.list_gaps(&app, true).iter().map(ToString::to_string)),
-        [
-            "app has an anonymous volume at /data, so each new task starts with an empty one; to keep that data, add `- app-data:/data` to the service's `volumes`, and `app-data:` to the file's",
-            "app has unknown data on b; node b does not respond",
-        ]
-    );
+fn replicas_on_two_copies_have_diverged() {
+    let running = [container("app", "running", &[mount("db")])];
+    let copy: Contents<'_> = (&[volume("db", OLD)], &running);
+    let count = |app: Service| {
+        let tasks = [task(&app, "a", "running"), task(&app, "b", "running")];
+        let inventory = take(copy, Some(copy), &[app], &tasks);
+        (inventory.list_diverged().len(), inventory.list_stray_copies().len())
+    };
+    assert_eq!(count(service("app", Some(2), |_| {})), (1, 0));
+    assert_eq!(count(service("app", None, |_| {})), (0, 0));
+    let scratch = |spec: &mut Value| {
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["Target"] = "/data".into();
+        spec["Labels"][SCRATCH_LABEL] = "/data".into();
+    };
+    assert_eq!(count(service("app", Some(2), scratch)), (0, 0));
+}
+
+#[test]
+fn the_oldest_anonymous_volume_of_a_single_task_is_adopted() {
+    let [first, second] = ["e", "f"].map(|digit| digit.repeat(64));
+    let adopt = |replicas| {
+        let app = service("app", Some(replicas), |spec| {
+            spec["TaskTemplate"]["ContainerSpec"] = json!({});
+        });
+        let [on_a, on_b] =
+            [&second, &first].map(|name| [container("app", "running", &[mount(name)])]);
+        let inventory =
+            take((&[volume(&second, NEW)], &on_a), Some((&[volume(&first, OLD)], &on_b)), &[], &[]);
+        inventory.plan_adoption(&app)
+    };
+    let adoption = adopt(1).unwrap();
+    assert_eq!(adoption.volumes, [("/data".into(), first.clone())].into());
+    assert_eq!(adoption.describe().0, "+ keep the files of app at /data as volume app.data on b");
+    assert!(adopt(2).is_none());
 }
 
 #[test]

@@ -14,7 +14,7 @@ use skep_node::backup::{
     owner::format_tag,
     records::{ImageRecord, VolumeRecord},
 };
-use skep_service::spec::image::with_tag;
+use skep_service::{spec::image::with_tag, storage::encode_source, writers::describe_source};
 use skep_swarm::NodeId;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, duplex, sink};
 use tokio_util::sync::CancellationToken;
@@ -52,10 +52,10 @@ docker rm --force "skep-restore-$1" >/dev/null 2>&1 || true
 rm -rf "$2"
 "#;
 
-/// The volume's directory is below the target, so that it gets its own owner and mode.
+/// `$2` ends with the name `$1`. It is below the target, so that it gets its own owner and mode, and can be a file.
 const RESTORE_VOLUME: &str = r#"
-mkdir -p "$2"
-start_restic "--name=skep-restore-$1" "--volume=$2:/volumes/$1" \
+mkdir -p "${2%/*}"
+start_restic "--name=skep-restore-$1" "--volume=${2%/*}:/volumes" \
     restore --sparse "$3:/volumes" --include "/$1" --target /volumes
 sync -f "$2"
 "#;
@@ -331,9 +331,10 @@ impl<'a> Restic<'a> {
         directory: &str,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let what = format!("downloading volume {}", volume.name);
+        let what = format!("downloading {}", describe_source(&volume.name));
+        let name = encode_source(&volume.name);
         let build = |what: &str, script: &str| {
-            self.build_command(what, script).args([&volume.name, directory, &volume.snapshot])
+            self.build_command(what, script).args([&name, directory, &volume.snapshot])
         };
         let step = context.events.step(self.guest.machine(), &what);
         let ended = self

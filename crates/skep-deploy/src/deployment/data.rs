@@ -1,79 +1,102 @@
-//! The data that the tasks of a deployment lack.
+//! The two stages of a plan that concern data. The first changes the services so that they keep their data. The second
+//! finds what their new tasks would lack all the same.
 
-use skep_access::{ClusterError, connect::nodes::SwarmAccess};
-use skep_context::Context;
-use skep_data::volumes::{DataGap, Inventory};
+use std::collections::BTreeSet;
+
+use skep_access::ClusterError;
 use skep_service::{
     Kind,
-    pins::has_local_data,
-    stack::{Action, Plan, Project},
+    api::{Service, ServiceSpec},
+    spec::image::is_named,
+    stack::{Action, Plan, Project, TaskEffect},
+    storage::list_data,
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Preparations, pins::list_desired};
+use super::{Current, Deployment, Preparations, images::ImageChoice};
 
-/// Returns the services that a plan creates or updates, each with whether it exists.
-pub(super) fn list_changed(plan: &Plan) -> impl Iterator<Item = (&str, bool)> {
+/// Returns the services that a plan creates, or may start new tasks of.
+pub(super) fn list_changed(plan: &Plan) -> impl Iterator<Item = &str> {
     let services = plan.steps.iter().filter(|step| step.kind == Kind::Service);
-    services.filter_map(|step| match step.action {
-        Action::Create => Some((step.name.as_str(), false)),
-        Action::Update(_) => Some((step.name.as_str(), true)),
-        Action::Keep | Action::Prune => None,
+    let changed = services.filter(|step| match &step.action {
+        Action::Create => true,
+        Action::Update(changes) => {
+            step.effect() > TaskEffect::Stops
+                || step.effect() == TaskEffect::Keeps
+                    && changes.iter().any(|change| change.field.starts_with("Mode."))
+        }
+        Action::Keep | Action::Prune => false,
+    });
+    changed.map(|step| step.name.as_str())
+}
+
+/// Returns the question for a rollback that gives a service with data another image.
+pub(super) fn describe_downgrade(running: &ServiceSpec, image: &str) -> Option<String> {
+    let has_data = list_data(running).any(|mount| mount.is_writable);
+    let present = &running.task_template.container_spec.image;
+    (has_data && present != image && !is_named(present, image)).then(|| {
+        format!(
+            "{} gets its earlier image, which may not read the data of the present one",
+            running.name
+        )
     })
 }
 
-/// Returns what the new tasks of a plan would lack.
-pub(super) async fn find_gaps(
-    project: &Project,
-    plan: &Plan,
-    current: &Current<'_>,
-    cancel: &CancellationToken,
-) -> Result<Vec<DataGap>, ClusterError> {
-    let desired = list_desired(project, Some(current));
-    let mut gaps = Vec::new();
-    let is_other = |name: &str| desired.iter().all(|one| one.spec.name != name);
-    let others = current.services.iter().filter(|one| is_other(&one.spec.name));
-    let all: Vec<_> = desired.iter().chain(others).cloned().collect();
-    let changed: Vec<_> = list_changed(plan).collect();
-    for (name, exists) in changed {
-        let Some(service) = desired.iter().find(|one| one.spec.name == name) else { continue };
-        if exists || has_local_data(&service.spec) {
-            gaps.extend(
-                current.take_inventory(cancel).await?.list_gaps_among(service, &all, exists),
-            );
-        }
+impl Deployment {
+    /// Gives the data of the services names, pins and a place in the backups. Returns warnings. An existing service only
+    /// gets what would replace its tasks if it is `renewed` anyway.
+    pub(super) async fn place_data(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        choices: &[ImageChoice],
+        renewed: &BTreeSet<String>,
+        needs: &mut Preparations,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<String>, ClusterError> {
+        Box::pin(self.name_volumes(project, current, choices, renewed, needs, cancel)).await?;
+        let mut warnings =
+            Box::pin(self.plan_pins(project, current, renewed, needs, cancel)).await?;
+        warnings.extend(Box::pin(self.add_directories(project, current, needs, cancel)).await?);
+        Ok(warnings)
     }
-    let pruned = plan.steps.iter().filter(|step| matches!(step.action, Action::Prune));
-    let pruned: Vec<_> =
-        pruned.filter(|step| step.kind == Kind::Service).map(|step| &step.name).collect();
-    if !pruned.is_empty() {
-        let inventory = current.take_inventory(cancel).await?;
-        gaps.extend(inventory.list_deleted_with(|service| pruned.contains(&&service.spec.name)));
-    }
-    Ok(gaps)
-}
 
-/// Warns of the anonymous volumes of deployed services that their plan has not named. Only a container shows those that
-/// its image declares.
-pub async fn warn_of_new_anonymous_volumes(
-    access: &SwarmAccess,
-    plan: &Plan,
-    needs: &Preparations,
-    context: Context<'_>,
-) {
-    if list_changed(plan).next().is_none() {
-        return;
-    }
-    match Inventory::take_briefly(access, context.cancel).await {
-        Ok(inventory) => {
-            let gaps = list_changed(plan).flat_map(|(name, _)| inventory.list_anonymous_gaps(name));
-            for gap in gaps.filter(|gap| !needs.gaps.contains(gap)) {
-                context.events.warn("", gap.to_string());
-            }
+    /// Adds what the new tasks of the `changed` services would lack to `needs`. Returns warnings.
+    pub(super) async fn review_data(
+        &self,
+        changed: &BTreeSet<&str>,
+        desired: &[Service],
+        current: &Current<'_>,
+        needs: &mut Preparations,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<String>, ClusterError> {
+        let is_other = |name: &str| desired.iter().all(|one| one.spec.name != name);
+        let others = current.services.iter().filter(|one| is_other(&one.spec.name));
+        let all = Vec::from_iter(desired.iter().chain(others).cloned());
+        let services =
+            Vec::from_iter(desired.iter().filter(|one| changed.contains(&*one.spec.name)));
+        for service in services.iter().filter(|one| list_data(&one.spec).next().is_some()) {
+            needs.gaps.extend(current.take_inventory(cancel).await?.list_gaps(service, &all));
         }
-        Err(error) if error.is_cancelled() => {}
-        Err(error) => {
-            context.events.warn("", format!("cannot check for anonymous volumes: {error}"));
+        needs
+            .losses
+            .extend(needs.gaps.extract_if(.., |gap| gap.is_loss).map(|gap| gap.to_string()));
+        let mut warnings = Vec::from_iter(needs.gaps.iter().map(ToString::to_string));
+        let empty = self.plan_empty_volumes(&services, desired, current, needs, cancel);
+        warnings.extend(Box::pin(empty).await?);
+        match &self.restoration {
+            // The site is down, and no user may be there to accept a loss. The files stay on their nodes.
+            Some(rollback) if rollback.is_automatic => warnings.append(&mut needs.losses),
+            Some(_) => needs.confirmations.extend(services.iter().filter_map(
+                |Service { spec, .. }| {
+                    let running = &current.find_service(&spec.name)?.spec;
+                    let question =
+                        describe_downgrade(running, &spec.task_template.container_spec.image)?;
+                    Some((spec.name.clone(), question))
+                },
+            )),
+            None => {}
         }
+        Ok(warnings)
     }
 }

@@ -6,14 +6,16 @@ use skep_access::ClusterError;
 use skep_data::volumes::Inventory;
 use skep_service::{
     api::{Service, ServiceSpec},
-    pins::{format_label, list_local_volumes},
+    kept::name_volume,
+    pins::{format_label, list_sources},
     schedule::is_scheduled,
-    stack::{NAMESPACE_LABEL, Plan},
+    stack::NAMESPACE_LABEL,
+    storage::is_path,
     writers::{DataMount, describe_source, is_stopped, list_data_mounts},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment, Preparations, data::list_changed, pins::was_on_lost_node};
+use super::{Current, Deployment, Preparations, pins::was_on_lost_node};
 use crate::revisions::storage::read_history;
 
 fn mounts(spec: &ServiceSpec, source: &str) -> bool {
@@ -28,54 +30,61 @@ fn starts_tasks(spec: &ServiceSpec) -> bool {
 fn may_exist(source: &str, inventory: &Inventory) -> bool {
     let label = format_label(source);
     let mut pinned = inventory.nodes.iter().filter(|node| node.labels.contains_key(&label));
-    inventory.list_data().any(|data| data.name == source)
+    inventory.has_data(source)
         || pinned.any(|node| inventory.silent.iter().any(|silent| silent.id == node.id))
 }
 
 impl Deployment {
-    /// Adds a risk to `needs` for each empty volume that takes the place of data. Returns warnings of services that change
+    /// Adds a loss to `needs` for each empty volume that takes the place of data. Returns warnings of services that change
     /// to another volume that exists.
     pub(super) async fn plan_empty_volumes(
         &self,
-        plan: &Plan,
+        changed: &[&Service],
         desired: &[Service],
         current: &Current<'_>,
         needs: &mut Preparations,
         cancel: &CancellationToken,
     ) -> Result<Vec<String>, ClusterError> {
-        let changed = BTreeSet::from_iter(list_changed(plan).map(|(name, _)| name));
         let mut warnings = Vec::new();
         // The services of each empty volume, by that volume and the end of its sentence.
         let mut found = BTreeMap::<_, BTreeSet<_>>::new();
-        for Service { spec, .. } in desired.iter().filter(|one| changed.contains(&*one.spec.name)) {
-            let local = list_local_volumes(spec);
+        for service @ Service { spec, .. } in changed {
+            let own = list_sources(spec);
             for mount in list_data_mounts(&spec.task_template) {
-                if !local.contains(mount.source) {
+                let volume = mount.source;
+                let is_adopted =
+                    needs.adoptions.iter().any(|one| one.list_names().contains(volume));
+                if !own.contains(volume) || is_adopted {
                     continue;
                 }
                 let inventory = current.take_inventory(cancel).await?;
-                let volume = mount.source;
-                let earlier = self.find_predecessor(spec, mount, desired, inventory);
+                if inventory.list_remote(std::slice::from_ref(service)).contains(volume) {
+                    continue;
+                }
+                let earlier =
+                    self.find_predecessor(spec, mount, desired, inventory).map(String::from);
+                let earlier = earlier.or_else(|| find_adopted_predecessor(mount, desired, needs));
                 let reason = match earlier {
                     Some(earlier) if may_exist(volume, inventory) => {
                         let name = &spec.name;
-                        let earlier = describe_source(earlier);
-                        warnings.push(format!("{name} gets the data of volume {volume} instead of {earlier}"));
+                        let [data, earlier] = [volume, &earlier].map(describe_source);
+                        warnings.push(format!("{name} gets the data of {data} instead of {earlier}"));
                         continue;
                     }
-                    Some(earlier) => describe_rename(earlier),
-                    None if starts_tasks(spec) && self.was_deleted(volume, current, cancel).await? => {
+                    Some(earlier) => describe_rename(&earlier, &spec.name, mount),
+                    // The plan of the pins reports a directory that was deleted.
+                    None if !starts_tasks(spec) || is_path(volume) || inventory.find_path(volume).is_some() => continue,
+                    None if self.was_deleted(&spec.name, volume, current, cancel).await? => {
                         "which was deleted from its node; to keep the data, restore the volume from a backup first".into()
                     }
                     None => continue,
                 };
-                needs.gaps.retain(|gap| gap.missing_volume.as_deref() != Some(volume));
                 found.entry((volume, reason)).or_default().insert(spec.name.as_str());
             }
         }
-        needs.risks.extend(found.into_iter().map(|((volume, reason), services)| {
+        needs.losses.extend(found.into_iter().map(|((volume, reason), services)| {
             let services = Vec::from_iter(services).join(", ");
-            format!("{services} starts with an empty volume {volume}, {reason}")
+            format!("{services} starts with an empty {}, {reason}", describe_source(volume))
         }));
         Ok(warnings)
     }
@@ -120,6 +129,7 @@ impl Deployment {
     /// Returns whether a task has used a volume that is gone. A pin proves neither, because it precedes the first task.
     async fn was_deleted(
         &self,
+        service: &str,
         volume: &str,
         current: &Current<'_>,
         cancel: &CancellationToken,
@@ -140,14 +150,14 @@ impl Deployment {
         if !is_missing || self.as_proxy().is_some() {
             return Ok(false);
         }
-        let has_run = inventory.tasks.iter().any(|task| {
-            task.status.container_status.as_ref().is_some_and(|one| !one.container_id.is_empty())
-                && list_data_mounts(&task.spec).any(|mount| mount.source == volume)
-        });
-        if has_run {
+        if inventory.was_mounted(volume) {
             return Ok(true);
         }
-        // Scaling to 0 removes the tasks. Without a history, the plan still warns of a pin whose volume is missing.
+        if self.is_single_service {
+            let deleted = current.find_service(service).map(|known| inventory.list_deleted(known));
+            return Ok(deleted.iter().flatten().any(|(source, _)| source == volume));
+        }
+        // Scaling to 0 removes the tasks.
         let read = async || {
             let history = read_history(current.access, &self.project.stack, cancel).await;
             history.map(|history| history.revisions).unwrap_or_default()
@@ -160,10 +170,26 @@ impl Deployment {
     }
 }
 
-fn describe_rename(earlier: &str) -> String {
-    let remedy = match earlier.starts_with('/') {
-        true => "import that directory into the volume first".to_owned(),
-        false => format!("give the volume `name: {earlier}` in the Compose file"),
+/// Returns the volume that an adoption is about to create at the path of a `mount`, if no service is going to mount it.
+fn find_adopted_predecessor(
+    mount: DataMount<'_>,
+    desired: &[Service],
+    needs: &Preparations,
+) -> Option<String> {
+    let adoptions = needs.adoptions.iter().filter(|one| one.volumes.contains_key(mount.target));
+    let mut names = adoptions.map(|one| name_volume(&one.service.spec.name, mount.target));
+    names.find(|name| !desired.iter().any(|one| mounts(&one.spec, name)))
+}
+
+fn describe_rename(earlier: &str, service: &str, new: DataMount<'_>) -> String {
+    let remedy = match (is_path(earlier), is_path(new.source)) {
+        (_, true) => "copy it to that directory first".to_owned(),
+        (true, false) => "import that directory into the volume first".to_owned(),
+        // The file does not name a kept volume.
+        (false, false) if new.source == name_volume(service, new.target) => {
+            format!("declare a volume with `name: {earlier}`, and mount it at {}", new.target)
+        }
+        (false, false) => format!("give the volume `name: {earlier}` in the Compose file"),
     };
     format!("and leaves {} behind; to keep the data, {remedy}", describe_source(earlier))
 }

@@ -42,8 +42,7 @@ impl Proxy {
             release::check_tag(&self.image, key)?;
         }
         let project = self.to_project(&assign_entrances(&self.nodes, &[], None))?;
-        let mut own = Deployment::new(project, Workflow::default());
-        own.pins_volumes = true;
+        let own = Deployment::new(project, Workflow::default());
         deployments.insert(0, own);
         let proxy = Arc::new(self);
         deployments.iter_mut().for_each(|one| one.options.proxy = Some(proxy.clone()));

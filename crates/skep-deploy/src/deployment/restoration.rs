@@ -111,9 +111,8 @@ impl Deployment {
             workflow.dependencies.insert(name.clone(), awaited.collect());
         }
         // The plan adds the pins and the proxy's network again, as they are now.
-        let mut pins_volumes = false;
         for spec in release.services.values_mut() {
-            pins_volumes |= remove_constraints(spec);
+            remove_constraints(spec);
             if Route::of_spec(spec).is_some()
                 && let Some(networks) = spec["TaskTemplate"]["Networks"].as_array_mut()
             {
@@ -122,7 +121,6 @@ impl Deployment {
         }
         let mut deployment = Self::new(release.to_project(stack), workflow);
         deployment.resolve = ResolveImage::Never;
-        deployment.pins_volumes = pins_volumes;
         deployment.options.prunes = true;
         deployment.options.copies_binds =
             !bind_copies::find_digests(release.list_servers()).is_empty();

@@ -4,10 +4,11 @@
 //!
 //! | the other writer | its fate |
 //! |---|---|
-//! | a service that also writes in the new version, or that another stack keeps | it keeps running |
+//! | a service that also writes in the new version, or that shares the volume | it keeps running |
 //! | a service of this stack that the deployment changes or removes | it is stopped first |
 //! | the task of a job, or of a service that is stopped or removed | the deployment waits for its end |
-//! | a service that is not pruned, one of another stack that stops using the volume, a container of Compose | the deployment is refused |
+//! | a service that is not pruned, or one of another stack that stops using the volume | the deployment is refused |
+//! | a container, or a service of another stack, unless the volume is `external` or this stack shares it already | the deployment is refused |
 //!
 //! Directories of the nodes count as volumes.
 
@@ -22,10 +23,11 @@ use skep_data::volumes::Inventory;
 use skep_model::Advice;
 use skep_service::{
     Kind,
-    api::{Container, Mode, RestartCondition, Service, Task, TaskState},
+    api::{Container, Mode, Mount, RestartCondition, Service, Task, TaskState},
     pins::format_label,
     schedule::is_scheduled,
     stack::{Handover, NAMESPACE_LABEL, Plan},
+    storage::{is_path, list_data},
     writers::{describe_source, is_one_off, is_replaced, is_stopped, is_writing, list_written},
 };
 use skep_swarm::NodeState;
@@ -119,7 +121,7 @@ impl Deployment {
         let inventory = current.take_inventory(context.cancel).await?;
         let timeout = self.options.timeout.unwrap_or(context.timeout).max(scaled(EXIT_TIMEOUT));
         for takeover in &takeovers {
-            plan.warnings.extend(self.describe_sharing(takeover, current, inventory));
+            self.check_sharing(takeover, desired, current, inventory)?;
             let mut handover = self.plan_handover(takeover, desired, current, inventory)?;
             handover.timeout = timeout;
             if handover.stopped.is_empty() && handover.ending.is_empty() {
@@ -149,26 +151,60 @@ impl Deployment {
         Ok(())
     }
 
-    /// Warns when this stack first writes to a volume of another stack. A `name` in a file that production and staging
-    /// both use does that by accident.
-    fn describe_sharing(
+    /// Refuses that this stack first writes to the data of another stack. A `name` or a path in a file that production and
+    /// staging both use does that by accident.
+    fn check_sharing(
         &self,
         takeover: &Takeover<'_>,
+        desired: &[Service],
         current: &Current<'_>,
         inventory: &Inventory,
-    ) -> Option<String> {
+    ) -> Result<(), ClusterError> {
         let source = takeover.source;
-        let is_writer = |one: &&Service| writes_to(one, source) && !is_one_off(&one.spec);
-        let (own, others): (Vec<_>, Vec<_>) =
-            inventory.services.iter().filter(is_writer).partition(|one| self.is_own(one));
-        let is_sharing = |one: &&Service| !self.takes_from_other_stack(one, source, current);
-        let writer = others.into_iter().find(is_sharing)?;
-        (own.is_empty() && !source.starts_with('/')).then(|| {
-            let text = takeover.describe_conflict(&writer.spec.name);
-            format!(
-                "{text}; unless they are meant to share their data, give the volume another `name`"
-            )
-        })
+        // An external volume, a network file system and scratch are meant for several stacks.
+        let claims = |service: &Service| {
+            let is_own = |mount: &Mount<'_>| {
+                mount.source == source && (is_path(source) || mount.is_declared())
+            };
+            writes_to(service, source) && list_data(&service.spec).any(|mount| is_own(&mount))
+        };
+        let may_meet = |one: &Service, other: &Service| {
+            let sites = inventory.list_sites(other);
+            !is_path(source) || inventory.list_sites(one).iter().any(|site| sites.contains(site))
+        };
+        let Some(own) = desired.iter().find(|one| claims(one)) else { return Ok(()) };
+        if self.options.allows_second_writer
+            || self.restoration.is_some()
+            || self.shares_already(source, current)
+            || inventory.list_remote(desired).contains(source)
+        {
+            return Ok(());
+        }
+        let running = inventory.services.iter().filter(|one| {
+            writes_to(one, source)
+                && !is_one_off(&one.spec)
+                && !self.takes_from_other_stack(one, source, current)
+        });
+        // Otherwise the first stack of a file would be deployed, and the second refused.
+        let planned = self.options.file_stacks.values().flatten().filter(|one| claims(one));
+        let is_user = |one: &&Service| {
+            let mut mounts = one.spec.task_template.container_spec.mounts();
+            let has_stack = one.spec.labels.contains_key(NAMESPACE_LABEL);
+            !has_stack
+                || is_path(source)
+                || mounts.any(|mount| mount.source == source && mount.is_declared())
+        };
+        let mut others = running.filter(is_user).chain(planned).filter(|one| !self.is_own(one));
+        let Some(writer) = others.find(|other| may_meet(own, other)) else { return Ok(()) };
+        let fix = match is_path(source) {
+            true => format!("give each its own directory; {ALLOW_ADVICE}"),
+            false => "give the volume another `name`; if both may write, declare it `external`, or use --allow-second-writer".into(),
+        };
+        Err(ClusterError::refusal(takeover.describe_conflict(&writer.spec.name), fix))
+    }
+
+    fn shares_already(&self, source: &str, current: &Current<'_>) -> bool {
+        current.services.iter().any(|one| self.is_own(one) && writes_to(one, source))
     }
 
     fn plan_handover(
@@ -275,7 +311,7 @@ impl Deployment {
         next.is_some_and(|services| !services.iter().any(stays))
     }
 
-    /// Refuses the containers of Compose that write to the volumes. Returns warnings of other containers that do.
+    /// Refuses the containers that write to the volumes. Returns warnings of those that may.
     async fn check_containers(
         &self,
         takeovers: &[Takeover<'_>],
@@ -310,7 +346,16 @@ impl Deployment {
                             let fix = advise_compose_down(project, &node.name);
                             return Err(ClusterError::refusal(text, fix));
                         }
-                        None => warnings.push(text),
+                        None if self.options.allows_second_writer
+                            || self.restoration.is_some()
+                            || self.shares_already(takeover.source, current) =>
+                        {
+                            warnings.push(text);
+                        }
+                        None => {
+                            let fix = format!("stop that container first; {ALLOW_ADVICE}");
+                            return Err(ClusterError::refusal(text, fix));
+                        }
                     }
                 }
             }
@@ -324,7 +369,7 @@ pub fn is_foreign_writer(container: &Container, source: &str) -> bool {
     let mut written = container.mounts.iter().filter(|mount| mount.is_writable);
     !container.is_task()
         && !container.labels.keys().any(|label| label.starts_with("skep.backup."))
-        && written.any(|mount| mount.name.as_deref().unwrap_or(&mount.source) == source)
+        && written.any(|mount| mount.name_or_path() == source)
 }
 
 /// Returns the fix for a container of Compose that writes to a volume.

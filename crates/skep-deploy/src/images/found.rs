@@ -19,6 +19,8 @@ pub(crate) struct FoundImage {
     /// Equal in all engines that have it, unlike the ID.
     pub(crate) digest: String,
     pub(crate) has_health_check: bool,
+    /// The paths that it declares with `VOLUME`.
+    pub(crate) volumes: Vec<String>,
     /// Whether it came from a registry, or went to one. `None` if the engine does not tell.
     pub(crate) is_published: Option<bool>,
     /// When a build or a user last gave it a name. That it was sent to a node, or pulled there, does not count.
@@ -78,6 +80,12 @@ impl FoundImage {
             architecture: text("/Architecture").into(),
             digest: short_digest(content.to_canonical_json()),
             has_health_check: text("/Config/Healthcheck/Test/0").starts_with("CMD"),
+            volumes: Vec::from_iter(
+                found["Config"]["Volumes"]
+                    .as_object()
+                    .into_iter()
+                    .flat_map(|all| all.keys().cloned()),
+            ),
             is_published,
             named,
             tagged,

@@ -32,7 +32,9 @@ pub(crate) fn assign_entrances(
     for (access, node) in
         access.into_iter().flat_map(|access| access.nodes.iter().map(move |node| (access, node)))
     {
-        let own = list_pinned_volumes(&node.labels).into_iter().filter_map(Entrance::of_volume);
+        let own = list_pinned_volumes(&node.labels)
+            .into_iter()
+            .filter_map(|name| Entrance::of_volume(&name));
         pins.extend(own.map(|entrance| (entrance, name_machine(access, node))));
     }
     let existing = services.iter().filter_map(|one| Entrance::of_service(&one.spec.name));

@@ -243,10 +243,11 @@ impl Rollout {
     #[doc(hidden)]
     pub async fn plan_way_back(
         &self,
-        cancel: &CancellationToken,
+        context: Context<'_>,
     ) -> Result<Option<Deployment>, ClusterError> {
+        let cancel = context.cancel;
         let attempt = self.progress().attempt.clone();
-        let Some(Attempt { last_good: Some(good), jobs, mut unhealthy, .. }) = attempt else {
+        let Some(Attempt { last_good: Some(mut good), jobs, mut unhealthy, .. }) = attempt else {
             return Ok(None);
         };
         if self.restores() == Some(good.number) {
@@ -264,6 +265,16 @@ impl Rollout {
         running.jobs.extend(jobs);
         let migration_note = describe_migrations(&good, &running);
         self.progress().way_back = Some(WayBack { migration_note, ..way });
+        if !self.can_roll_back() {
+            return Ok(None);
+        }
+        for name in Box::pin(self.list_spared(&good.release, &running, context)).await? {
+            let text = format!(
+                "{name} keeps its new version, because it works, and may have converted its data"
+            );
+            context.events.warn("", text);
+            good.release.services.insert(name.clone(), running.services[&name].clone());
+        }
         let mut deployment = Deployment::of_revision(stack, good, &running);
         if let Some(restoration) = &mut deployment.restoration {
             unhealthy.retain(|name| self.keeps(name));
@@ -271,7 +282,7 @@ impl Rollout {
             restoration.is_automatic = true;
         }
         deployment.options.is_quiet = self.deployment.options.is_quiet;
-        Ok(self.can_roll_back().then_some(deployment))
+        Ok(Some(deployment))
     }
 
     /// Notes that the automatic `rollback` is applied.

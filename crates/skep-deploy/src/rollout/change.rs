@@ -3,6 +3,7 @@
 use skep_service::{
     Kind,
     stack::{Action, Change, PAUSED, Plan, Step, TaskEffect},
+    storage::{BUILT_LABEL, SAVED_LABEL, UNPINNED_LABEL},
 };
 
 use crate::backups::{EARLIER_IMAGE_SERVICE, IMAGE_SERVICE};
@@ -28,7 +29,7 @@ pub struct StackChange {
     /// The object that is created, updated or removed. A note has none.
     pub object: Option<Step>,
     pub effect: TaskEffect,
-    /// Whether only another release of skep causes the change of one of its own stacks.
+    /// Whether only another release of skep causes the change, which then replaces none of the user's tasks.
     #[doc(hidden)]
     pub is_upkeep: bool,
 }
@@ -78,6 +79,17 @@ impl StackChange {
             EARLIER_IMAGE_SERVICE => true,
             _ => self.list_fields().is_some_and(|fields| fields.iter().all(is_of_release)),
         }
+    }
+
+    /// Returns whether it only gives a service the pins and labels that this release derives from its mounts.
+    pub(super) fn only_protects_data(&self) -> bool {
+        let is_derived = |change: &Change| match change.field.strip_prefix("Labels.") {
+            Some(UNPINNED_LABEL) => change.new.is_some(),
+            Some(label) => [BUILT_LABEL, SAVED_LABEL].contains(&label),
+            None => change.is_pin(),
+        };
+        self.effect == TaskEffect::Keeps
+            && self.list_fields().is_some_and(|all| all.iter().all(is_derived))
     }
 
     /// Returns whether it removes the scripts of an earlier release from one of skep's own services.

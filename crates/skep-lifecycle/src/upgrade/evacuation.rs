@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use skep_access::{Cluster, ClusterError, MachineRecord};
 use skep_context::Context;
-use skep_data::volumes::{Data, DataKind};
+use skep_data::volumes::{Data, DataKind, TaskMount};
 use skep_service::{
     Services,
-    api::{Id, Mode, RestartCondition, Service, TaskState},
+    api::{Id, Mode, RestartCondition, Service, Task, TaskState},
     health::Trouble,
-    pins::has_local_data,
+    kept::{needs_name, trim_path},
+    pins::{declines_pins, has_local_data, has_pin, is_held},
     schedule::is_any_job,
+    storage::list_data,
 };
 use skep_swarm::{Availability, Node};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +27,7 @@ pub(super) struct Evacuation {
     pub(super) services: BTreeMap<Id, usize>,
     /// The services whose tasks wait for the node, each with the reason.
     pub(super) staying: Vec<(Service, &'static str)>,
-    /// The data that no new task gets, wherever it runs.
+    /// The anonymous volumes with data, which are adopted before the drain.
     pub(super) anonymous: Vec<Data>,
     /// Those of them that Swarm would move away from their data.
     held: Vec<Id>,
@@ -49,8 +51,13 @@ impl Evacuation {
         )?;
         // A task that is still starting, or in its restart delay, has its data here, too.
         tasks.retain(|task| !task.status.state.is_over());
-        let anonymous =
-            data.iter().filter(|one| one.kind == DataKind::Anonymous && !one.services.is_empty());
+        let is_data = |mount: &TaskMount| {
+            let mut owner = services.iter().filter(|one| one.spec.name == mount.service);
+            owner.any(|one| needs_name(&one.spec, trim_path(&mount.target)))
+        };
+        let anonymous = data
+            .iter()
+            .filter(|one| one.kind == DataKind::Anonymous && one.mounts.iter().any(is_data));
         let mut plan = Self { anonymous: anonymous.cloned().collect(), ..Self::default() };
         for service in services.into_iter().filter(|service| !is_any_job(&service.spec)) {
             let own = tasks.iter().filter(|task| task.service_id == service.id);
@@ -75,9 +82,14 @@ impl Evacuation {
             // The container of a task that was just assigned may not exist yet.
             let has_volume = has_local_data(&service.spec);
             let has_data = has_volume
-                || data
-                    .iter()
-                    .any(|one| one.needs_its_node() && one.services.contains(&service.spec.name));
+                || data.iter().any(|one| {
+                    one.needs_its_node()
+                        && one.services.contains(&service.spec.name)
+                        && list_data(&service.spec).any(|mount| mount.source == one.name)
+                });
+            if has_data {
+                refuse_unequal_tasks(&service, &tasks)?;
+            }
             let is_held = has_data
                 && unplaceable < here.len()
                 && matches!(service.spec.mode, Mode::Replicated { .. });
@@ -144,4 +156,29 @@ impl Evacuation {
         );
         drain_node(cluster, machine, &node.id, &node.availability, &staying, context).await
     }
+}
+
+/// A hold only limits the tasks on each node to their highest number. A node with fewer could take a task from another,
+/// and that task would start on another copy of its data.
+fn refuse_unequal_tasks(
+    Service { id, spec, .. }: &Service,
+    tasks: &[Task],
+) -> Result<(), ClusterError> {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for task in
+        tasks.iter().filter(|task| task.service_id == *id && !task.node_id.as_str().is_empty())
+    {
+        *counts.entry(&task.node_id).or_default() += 1;
+    }
+    let may_move = !has_pin(spec) && !declines_pins(spec) && !is_held(spec);
+    if !may_move || counts.values().min() == counts.values().max() {
+        return Ok(());
+    }
+    Err(ClusterError::refusal(
+        format!(
+            "the nodes run unequal numbers of tasks of {}, so one could restart without its data",
+            spec.name
+        ),
+        format!("scale {} to the same number of tasks on each of its nodes first", spec.name),
+    ))
 }

@@ -14,7 +14,7 @@ use skep_access::{
     store::marks::{self, BeforeUpgrade},
 };
 use skep_context::{Context, scaled};
-use skep_data::volumes::read_machine;
+use skep_data::volumes::{adopt_volumes_on, read_machine};
 use skep_guest::Command;
 use skep_model::{EngineVersion, MachineName, MachineState, Role};
 use skep_service::Services;
@@ -138,6 +138,7 @@ impl NodeUpgrade {
         if let Some((client, node)) = node {
             let planned = async {
                 let data = read_machine(cluster, machine, cancel).await?;
+                Box::pin(adopt_volumes_on(cluster, &data, context)).await?;
                 Evacuation::plan(&client, node, &data, cancel).await
             };
             let evacuation = planned.await.map_err(|error| self.stopped_by(&error))?;

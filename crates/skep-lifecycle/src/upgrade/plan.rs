@@ -180,8 +180,8 @@ impl Planner<'_> {
                 (format!("! {} stops on {name} until that is back", service.spec.name), *reason)
             }));
             notes.extend(evacuation.anonymous.iter().map(|data| {
-                let text = format!("! {} loses its {data} on {name}", data.format_services());
-                (text, "its next task gets an empty one")
+                let text = format!("+ keep the {data} of {} on {name}", data.format_services());
+                (text, "its task restarts, and then stops until that node is back")
             }));
         }
         let local = survey.local(name);

@@ -6,6 +6,8 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::storage::decode_source;
+
 /// An element of `restic snapshots --json`.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Snapshot {
@@ -56,6 +58,7 @@ pub fn list_backups(snapshots: &[Snapshot]) -> Vec<ListedBackup> {
                     Some(path.strip_prefix(prefix)?.strip_suffix(suffix)?.to_owned())
                 })
                 .filter(|name| !name.contains('/'))
+                .map(|name| decode_source(&name))
                 .collect()
         };
         Some(ListedBackup {

@@ -9,7 +9,10 @@ use super::{
     groups::{VolumeUse, is_exempt},
     records::{ImageRecord, Record},
 };
-use crate::{BINDS_DIRECTORY, EMPTY_IMAGE, PIN_PREFIX};
+use crate::{
+    BINDS_DIRECTORY, EMPTY_IMAGE,
+    storage::{SAVED_LABEL, format_pin, list_unsaved, read_paths, read_pin},
+};
 
 /// The value of each pin, by its node's ID and its volume.
 pub(super) type Pins = BTreeMap<(String, String), String>;
@@ -17,7 +20,7 @@ pub(super) type Pins = BTreeMap<(String, String), String>;
 pub(super) fn list_pins(nodes: &[Node]) -> Pins {
     let labels = nodes.iter().flat_map(|node| node.labels.iter().map(move |label| (node, label)));
     let pins = labels.filter_map(|(node, (key, value))| {
-        Some(((node.id.to_string(), key.strip_prefix(PIN_PREFIX)?.into()), value.clone()))
+        Some(((node.id.to_string(), read_pin(key)?), value.clone()))
     });
     pins.collect()
 }
@@ -29,20 +32,25 @@ pub(super) fn check_pins(before: &Pins, after: &Pins) -> Result<()> {
     Ok(())
 }
 
-/// Returns the named volumes of a service. A name with a template differs for each task.
+/// Returns the named volumes and the saved directories of a service. A name with a template differs for each task.
 fn list_volumes(service: &Service) -> impl Iterator<Item = VolumeUse> {
+    let saved = read_paths(&service.spec, SAVED_LABEL);
     let mounts = service.spec.task_template.container_spec.mounts();
-    mounts.filter(|mount| mount.is_named_volume() && !mount.source.contains('{')).map(|mount| {
-        VolumeUse {
-            owner: service.spec.name.clone(),
-            volume: mount.source.into(),
-            is_writable: mount.is_writable,
-        }
+    let named = mounts.filter(move |mount| mount.is_named_volume() || saved.contains(mount.source));
+    named.filter(|mount| !mount.source.contains('{')).map(|mount| VolumeUse {
+        owner: service.spec.name.clone(),
+        volume: mount.source.into(),
+        is_writable: mount.is_writable,
     })
 }
 
 pub(super) fn list_uses(services: &[Service]) -> Vec<VolumeUse> {
     services.iter().filter(|one| !is_exempt(&one.spec.labels)).flat_map(list_volumes).collect()
+}
+
+/// Returns the directories and devices that were added to the backups.
+pub(super) fn list_added(services: &[Service]) -> BTreeSet<String> {
+    services.iter().flat_map(|one| read_paths(&one.spec, SAVED_LABEL)).map(String::from).collect()
 }
 
 pub(super) fn has_binds(services: &[Service]) -> bool {
@@ -79,12 +87,13 @@ pub(super) fn check_volumes(
             _ => false,
         })
     };
+    let excluded = list_unsaved(services);
     for service in services {
         let constraints = &service.spec.task_template.placement.constraints;
-        for VolumeUse { owner, volume, .. } in
-            list_volumes(service).filter(|one| !has_record(own, &one.volume))
+        for VolumeUse { owner, volume, .. } in list_volumes(service)
+            .filter(|one| !has_record(own, &one.volume) && !excluded.contains(&one.volume))
         {
-            let waits = constraints.contains(&format!("node.labels.{PIN_PREFIX}{volume}==here"))
+            let waits = constraints.contains(&format!("node.labels.{}==here", format_pin(&volume)))
                 && pins.keys().all(|(_, pinned)| *pinned != volume);
             ensure!(
                 !waits,

@@ -10,7 +10,7 @@ use crate::{PROXY_STACK, SCHEDULER_STACK};
 /// The stacks whose containers never pause. The proxy replaces its files atomically, and visitors must not wait for it.
 pub const EXEMPT_STACKS: [&str; 3] = [PROXY_STACK, SCHEDULER_STACK, BACKUP_STACK];
 
-/// A mount of a volume.
+/// A mount of a volume, or of a path of the node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct VolumeUse {
     /// The service, or else the name of the container.
@@ -36,17 +36,18 @@ pub fn name_owner(container: &Container) -> &str {
 
 /// Returns whether a container has a writable mount of one of `volumes`.
 pub fn can_write(container: &Container, volumes: &BTreeSet<String>) -> bool {
-    let written = container.mounts.iter().filter(|mount| mount.is_writable);
-    written.filter_map(|mount| mount.name.as_ref()).any(|name| volumes.contains(name))
+    let mut written = container.mounts.iter().filter(|mount| mount.is_writable);
+    written.any(|mount| volumes.contains(mount.name_or_path()))
 }
 
 /// Returns the mounts of the containers that may pause.
 pub fn list_uses(containers: &[Container]) -> Vec<VolumeUse> {
     let pausing = containers.iter().filter(|one| !is_exempt(&one.labels));
     let uses = pausing.flat_map(|container| {
-        container.mounts.iter().filter_map(|mount| {
-            let owner = name_owner(container).into();
-            Some(VolumeUse { owner, volume: mount.name.clone()?, is_writable: mount.is_writable })
+        container.mounts.iter().map(|mount| VolumeUse {
+            owner: name_owner(container).into(),
+            volume: mount.name_or_path().into(),
+            is_writable: mount.is_writable,
         })
     });
     uses.collect()

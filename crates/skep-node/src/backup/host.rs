@@ -52,8 +52,8 @@ pub struct Launch {
     pub command: Vec<String>,
     /// As for `docker run --volume`, which creates a source that is missing.
     pub volumes: Vec<String>,
-    /// A directory of the node that must exist, and its path in the container.
-    pub directory: Option<(String, &'static str)>,
+    /// Paths of the node that must exist, each with its path in the container.
+    pub binds: Vec<(String, String)>,
     pub label: &'static str,
     pub has_network: bool,
 }

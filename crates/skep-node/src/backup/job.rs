@@ -20,7 +20,7 @@ use super::{
     restic::{Restic, Target},
     retention::{Policy, select_unused},
 };
-use crate::{TASK_PROGRAM, schedule::HOLD_LABEL};
+use crate::{TASK_PROGRAM, schedule::HOLD_LABEL, storage::list_unsaved};
 
 /// The variables of the job's service.
 #[derive(Debug)]
@@ -103,7 +103,9 @@ impl Run<'_> {
         let images =
             self.records.add_failure("read the previous backup", images).unwrap_or_default();
         for node in &nodes {
-            let order = self.write_order(&services, &state, &images);
+            let mut order = self.write_order(&services, &state, &images);
+            let own = pins.keys().filter(|(id, _)| id == node.id.as_str());
+            order.pinned = own.map(|(_, source)| source.clone()).collect();
             let saved = self.save_node(node, &pins, &order).await;
             let records = self.records.add_failure(&format!("back up {}", node.hostname), saved);
             self.records.all.extend(records.into_iter().flatten());
@@ -240,6 +242,9 @@ impl Run<'_> {
             coordinator: self.host.name.clone(),
             state: state.into(),
             uses: completeness::list_uses(services),
+            added: completeness::list_added(services),
+            excluded: list_unsaved(services),
+            pinned: BTreeSet::new(),
             skipped_dumps: unrestarted.map(|one| one.spec.name.clone()).collect(),
             images: completeness::list_images(services).into_keys().map(String::from).collect(),
             saved_images: earlier

@@ -15,6 +15,7 @@ use super::{
     pause::while_paused,
     restic::{FILES_UNREAD, Restic},
 };
+use crate::storage::{encode_source, is_path};
 
 /// The limit for live copies, and for copies that a writer disturbs.
 const MAX_COPIES: usize = 3;
@@ -112,9 +113,12 @@ impl Group<'_> {
     }
 
     async fn copy(&self, words: &[&str]) -> Result<Ended> {
-        let mounts = self.volumes.iter().map(|name| format!("{name}:/volumes/{name}:nocopy"));
+        let (paths, names): (Vec<_>, Vec<_>) = self.volumes.iter().partition(|one| is_path(one));
+        let mounts = names.iter().map(|name| format!("{name}:/volumes/{name}:nocopy"));
+        let bind = |path: &&String| ((*path).clone(), format!("/volumes/{}", encode_source(path)));
+        let binds = Vec::from_iter(paths.iter().map(bind));
         let words = [words, &["--host", &self.restic.host.name]].concat();
-        self.restic.run(&words, &Vec::from_iter(mounts)).await
+        self.restic.run_binding(&words, &Vec::from_iter(mounts), binds).await
     }
 
     async fn list_writers(&self) -> Result<Vec<Writer>> {

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::Path,
     time::Duration,
 };
 
@@ -21,12 +20,15 @@ use super::{
     report::Records,
     restic::{RESTIC_LABEL, Restic, Target},
 };
-use crate::BINDS_DIRECTORY;
+use crate::{
+    BINDS_DIRECTORY,
+    storage::{Storage, classify_volume, is_path, is_system_path},
+};
 
 /// The variable of a node's task that has its [`Order`].
 pub const ORDER_VARIABLE: &str = "ORDER";
 
-const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
+const NOT_ADDED: &str = "it has not been added to the backups";
 
 /// What a node needs to know of the swarm. A worker cannot ask for it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -41,6 +43,12 @@ pub struct Order {
     pub(super) state: String,
     /// The mounts of all services, also of those without a task on this node.
     pub(super) uses: Vec<VolumeUse>,
+    /// The directories and devices that were added to the backups.
+    pub(super) added: BTreeSet<String>,
+    /// The sources that the user keeps out of the backups.
+    pub(super) excluded: BTreeSet<String>,
+    /// The sources that are pinned to this node.
+    pub(super) pinned: BTreeSet<String>,
     /// The services whose volumes are copied, or whose dump another node has saved.
     pub(super) skipped_dumps: BTreeSet<String>,
     /// The names of the images that no registry is known to have.
@@ -104,7 +112,10 @@ impl Node<'_> {
         containers.retain(|one| !is_exempt(&one.labels));
         let listed: Value = host.get("/volumes").await?;
         let listed = listed["Volumes"].as_array().map_or(&[][..], Vec::as_slice);
-        let (volumes, omitted) = select_volumes(listed, &containers);
+        let (mut volumes, mut omitted) =
+            select_volumes(listed, &containers, &order.added, &order.pinned);
+        volumes.retain(|source, _| !order.excluded.contains(source));
+        omitted.retain(|source, _| !order.excluded.contains(source));
         self.records.all.extend(omitted.into_iter().map(|(name, reason)| Record::Omitted {
             node: host.name.clone(),
             name,
@@ -200,33 +211,39 @@ async fn stop_leftovers(host: &Host) -> Result<()> {
     Ok(())
 }
 
-/// Returns the labels of each volume with data of this node, and the data that is left out, with the reason.
+/// Returns the labels of each volume and directory with data of this node, and the data that is left out, with the reason.
 fn select_volumes(
     listed: &[Value],
     containers: &[Container],
+    added: &BTreeSet<String>,
+    pinned: &BTreeSet<String>,
 ) -> (BTreeMap<String, Value>, BTreeMap<String, &'static str>) {
     let written =
         || containers.iter().flat_map(|one| &one.mounts).filter(|mount| mount.is_writable);
     let mut volumes = BTreeMap::new();
     let mut omitted = BTreeMap::new();
     for details in listed {
-        let Volume { name, driver, options, .. } = Volume::read(details);
+        let volume = Volume::read(details);
+        let name = volume.name.clone();
         if is_disposable(&name) && written().all(|mount| mount.name.as_ref() != Some(&name)) {
             continue;
         }
-        if driver == "local" && options.get("device").is_none_or(String::is_empty) {
-            volumes.insert(name, details["Labels"].clone());
+        if classify_volume(&volume.driver, volume.device()) != Storage::Data {
+            omitted.insert(name, "its data is not on the node");
+        } else if volume.device().is_some() && !added.contains(&name) {
+            omitted.insert(name, NOT_ADDED);
         } else {
-            omitted.insert(name, "it has another driver, or its options name a device");
+            volumes.insert(name, details["Labels"].clone());
         }
     }
     let tasks = containers.iter().filter(|one| one.service().is_some());
-    for mount in
-        tasks.flat_map(|one| &one.mounts).filter(|one| one.is_writable && one.name.is_none())
-    {
-        let path = Path::new(&mount.source);
-        if path.is_absolute() && !SYSTEM_PATHS.iter().any(|system| path.starts_with(system)) {
-            omitted.insert(mount.source.clone(), "it is a directory of the node");
+    let mounts = tasks.flat_map(|one| &one.mounts).filter(|one| one.is_writable);
+    let sources = mounts.map(|mount| mount.name_or_path()).chain(pinned.iter().map(String::as_str));
+    for path in sources.filter(|source| is_path(source) && !is_system_path(source)) {
+        if added.contains(path) {
+            volumes.insert(path.into(), Value::Null);
+        } else {
+            omitted.insert(path.into(), NOT_ADDED);
         }
     }
     (volumes, omitted)
@@ -281,9 +298,18 @@ mod tests {
         listed.push(json!({"Name": "plugin", "Driver": "other"}));
         let mounts =
             ["used.old", &used, "/srv/bü cher", "/etc/app:ro", "/var/run/docker.sock", "/running"];
-        let (volumes, omitted) = select_volumes(&listed, &[describe_task("web", &mounts, false)]);
-        assert_eq!(Vec::from_iter(volumes.keys()), [&used, "data", "used.old"]);
-        assert_eq!(Vec::from_iter(omitted.keys()), ["/running", "/srv/bü cher", "nfs", "plugin"]);
+        for name in ["added", "disk"] {
+            listed
+                .push(json!({"Name": name, "Driver": "local", "Options": {"device": "/dev/sdb"}}));
+        }
+        let added =
+            ["/srv/bü cher", "/srv/idle", "/srv/elsewhere", "added"].map(String::from).into();
+        let tasks = [describe_task("web", &mounts, false)];
+        let (volumes, omitted) =
+            select_volumes(&listed, &tasks, &added, &["/srv/idle".into()].into());
+        let saved = ["/srv/bü cher", "/srv/idle", &used, "added", "data", "used.old"];
+        assert_eq!(Vec::from_iter(volumes.keys()), saved);
+        assert_eq!(Vec::from_iter(omitted.keys()), ["/running", "disk", "nfs", "plugin"]);
     }
 
     #[test]

@@ -75,7 +75,7 @@ impl Record {
     }
 }
 
-/// A volume of a node.
+/// A volume of a node, or a directory or file, whose `name` is its path.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct VolumeRecord {
     pub node: String,

@@ -1,5 +1,7 @@
 //! Runs restic in a container of its own, which can mount any volume of the node.
 
+use std::path::Path;
+
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures_util::{StreamExt as _, stream};
 use secrecy::ExposeSecret as _;
@@ -46,15 +48,22 @@ impl Restic<'_> {
         self,
         words: &[&str],
         volumes: &[String],
+        mut binds: Vec<(String, String)>,
         mut input: Chunks,
     ) -> Result<(Ended, Option<Ended>)> {
         let Target { location, image } = self.target;
+        if let Some((path, _)) =
+            binds.iter().find(|(path, _)| Path::new(location).starts_with(path))
+        {
+            bail!("{path} contains the backups: move the target, or exclude that directory");
+        }
+        binds.extend(location.starts_with('/').then(|| (location.clone(), "/repository".into())));
         let command = ["sh", "-c", RESTIC_SCRIPT, "restic"].iter().chain(words);
         let launch = Launch {
             image: image.clone(),
             command: command.map(ToString::to_string).collect(),
             volumes: [&[format!("{CACHE_VOLUME}:/cache")], volumes].concat(),
-            directory: location.starts_with('/').then(|| (location.clone(), "/repository")),
+            binds,
             label: RESTIC_LABEL,
             has_network: true,
         };
@@ -92,7 +101,17 @@ impl Restic<'_> {
     }
 
     pub(super) async fn run(self, words: &[&str], volumes: &[String]) -> Result<Ended> {
-        Ok(self.pipe(words, volumes, stream::empty().boxed_local()).await?.0)
+        self.run_binding(words, volumes, Vec::new()).await
+    }
+
+    /// As [`run`](Self::run), with the [`binds`](Launch::binds) of a launch.
+    pub(super) async fn run_binding(
+        self,
+        words: &[&str],
+        volumes: &[String],
+        binds: Vec<(String, String)>,
+    ) -> Result<Ended> {
+        Ok(self.pipe(words, volumes, binds, stream::empty().boxed_local()).await?.0)
     }
 
     /// Runs restic. It never ignores a lock by itself, not even one that no process has renewed for 30 minutes.
@@ -136,7 +155,13 @@ impl Restic<'_> {
         input: Chunks,
     ) -> Result<(Ended, Option<Ended>)> {
         let backup = ["restic", "backup", "--json", "--tag", tags, "--host", &self.host.name];
-        self.pipe(&[&backup[..], &["--stdin", "--stdin-filename", name]].concat(), &[], input).await
+        self.pipe(
+            &[&backup[..], &["--stdin", "--stdin-filename", name]].concat(),
+            &[],
+            Vec::new(),
+            input,
+        )
+        .await
     }
 }
 

@@ -1,14 +1,18 @@
 //! Selects the volumes and dumps of a backup, and cuts them into the entries of its file.
 
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use skep_access::{
     ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
 };
 use skep_context::Context;
-use skep_data::volumes::{BUFFER, DataKind, Depth, Inventory, SharedVolumes, is_anonymous};
+use skep_data::volumes::{BUFFER, Data, DataKind, Depth, Inventory, SharedVolumes, is_anonymous};
 pub(crate) use skep_node::backup::CACHE_VOLUME;
+use skep_node::storage::{Storage, classify_anonymous, list_unsaved};
 use skep_service::api::Container;
 use tokio::{
     io::{AsyncReadExt as _, DuplexStream, duplex},
@@ -54,8 +58,18 @@ impl Contents {
         // A new task gets an empty anonymous volume anyway.
         volumes.retain(|volume| !volume.dumped || volume.anonymous.is_none());
         let mut groups = Vec::from_iter(nodes.iter().flat_map(|(node, containers)| {
-            let own = volumes.iter().filter(|volume| volume.node == *node && !volume.dumped);
-            SharedVolumes::group(node, &own.map(|volume| volume.name.clone()).collect(), containers)
+            let is_copied = |data: &&Data| {
+                data.node == *node
+                    && volumes
+                        .iter()
+                        .any(|one| one.node == *node && one.name == data.name && !one.dumped)
+            };
+            group_data(
+                &inventory,
+                node,
+                &Vec::from_iter(inventory.list_data().filter(is_copied)),
+                containers,
+            )
         }));
         // The anonymous volume of a task that keeps failing is soon removed.
         groups.sort_by_key(|group| !group.names.iter().any(|name| is_anonymous(name)));
@@ -105,6 +119,29 @@ impl Contents {
     }
 }
 
+/// Groups the data of a node that is copied. A single file or a disk is a group of its own.
+fn group_data(
+    inventory: &Inventory,
+    node: &str,
+    data: &[&Data],
+    containers: &[Container],
+) -> Vec<SharedVolumes> {
+    let (files, directories): (Vec<&Data>, Vec<_>) =
+        data.iter().partition(|one| inventory.is_file(one));
+    let names = directories.iter().map(|one| one.name.clone()).collect();
+    let mut groups = SharedVolumes::group(node, &names, containers);
+    let outside =
+        directories.iter().filter_map(|one| Some((one.name.clone(), one.find_path()?.into())));
+    let outside = BTreeMap::from_iter(outside);
+    groups.iter_mut().for_each(|group| group.directories.clone_from(&outside));
+    for file in files {
+        let mut own = SharedVolumes::group(node, &[file.name.clone()].into(), containers);
+        own.iter_mut().for_each(|group| group.is_file = true);
+        groups.extend(own);
+    }
+    groups
+}
+
 /// Returns the number of bytes. Ignores that the receiver has stopped, because it reports why.
 async fn send_pieces(
     mut input: DuplexStream,
@@ -133,16 +170,27 @@ fn select_volumes(
     }
     let mut saved = Vec::new();
     let mut omitted = Vec::new();
-    for data in inventory.list_data().filter(|data| data.name != CACHE_VOLUME) {
+    let excluded = list_unsaved(&inventory.services);
+    let directories = inventory.services.iter().flat_map(|one| inventory.list_directories(one));
+    let directories = BTreeSet::from_iter(directories);
+    // Another node may have a directory with the same path for its own purposes.
+    let is_wanted = |data: &&Data| match data.kind {
+        DataKind::Directory => {
+            directories.contains(&data.name) && (data.is_pinned || !data.mounts.is_empty())
+        }
+        DataKind::Anonymous if !data.mounts.is_empty() => data.mounts.iter().any(|mount| {
+            let mut owner = inventory.services.iter().filter(|one| one.spec.name == mount.service);
+            owner.any(|one| classify_anonymous(&one.spec, &mount.target) == Storage::Data)
+        }),
+        _ => data.name != CACHE_VOLUME && !excluded.contains(&data.name),
+    };
+    for data in inventory.list_data().filter(is_wanted) {
         let node = data.node.clone();
         let name = data.name.clone();
         let task = data.mounts.first().filter(|_| data.kind == DataKind::Anonymous);
         let reason = match data.kind {
             DataKind::Anonymous if task.is_none() => "it is anonymous, and no task uses it",
-            DataKind::Device => "its options name a directory or disk of the node",
-            DataKind::Directory => "it is a directory of the node",
-
-            DataKind::Named | DataKind::Anonymous => {
+            DataKind::Named | DataKind::Anonymous | DataKind::Device | DataKind::Directory => {
                 let may_move = !data.is_pinned && !data.services.is_empty();
                 saved.push(SavedVolume {
                     node,

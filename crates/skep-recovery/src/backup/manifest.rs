@@ -91,7 +91,7 @@ pub struct SavedVolume {
 
 /// Returns the directory of a volume's pieces in the file.
 pub(super) fn name_volume_directory(node: &str, volume: &str) -> String {
-    format!("volumes/{node}/{volume}")
+    format!("volumes/{node}/{}", skep_service::storage::encode_source(volume))
 }
 
 /// The output of a service's dump command in a backup.

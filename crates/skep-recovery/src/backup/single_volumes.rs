@@ -14,6 +14,7 @@ use skep_service::{
     api::{Node, RestartCondition, Service},
     pins::{HERE, MOVING, VolumeGroup, format_label, list_local_volumes, uses_volume},
     stand_in::is_stand_in,
+    writers::{describe_source, name_kind},
 };
 use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
@@ -246,7 +247,11 @@ impl VolumeRestoration {
                     false => format!("{}'s copy in ", one.node),
                 };
                 (
-                    format!("~ restore volume {node}:{} from {source}backup {origin}", one.name),
+                    format!(
+                        "~ restore {} {node}:{} from {source}backup {origin}",
+                        name_kind(&one.name),
+                        one.name
+                    ),
                     "present data stays under another name",
                 )
             }));
@@ -365,7 +370,8 @@ async fn replace_volumes(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     for StagedVolume { node, record, files } in staged {
-        let step = context.events.step(*node, format!("restoring volume {}", record.name));
+        let step =
+            context.events.step(*node, format!("restoring {}", describe_source(&record.name)));
         let replace = async {
             files.await_unused(context).await?;
             files.commit(&record.labels, context).await

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use skep_access::{ClusterError, store::marks::ReplacedVolume};
 use skep_data::{
     manager_state::NodeLabels,
-    volumes::{DataKind, classify_volume, is_anonymous},
+    volumes::{DataKind, VolumeFiles, classify_volume, is_anonymous},
 };
 use skep_model::MachineName;
 use skep_service::api::Container;
@@ -57,7 +57,11 @@ impl Examination<'_> {
                 };
                 if replaced.volumes.iter().all(|one| (&one.machine, &one.name) != (&machine, &name))
                 {
-                    let existing = volumes.keys().cloned().collect();
+                    let mut existing: BTreeSet<_> = volumes.keys().cloned().collect();
+                    let holder = self.cluster.machine(machine.as_str())?;
+                    let files =
+                        VolumeFiles::of_machine(self.cluster, holder, &name, self.cancel).await?;
+                    existing.extend(files.list_earlier_paths(self.cancel).await?);
                     replaced.volumes.push(ReplacedVolume { machine, name, existing });
                 }
             }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use skep_access::error::RecoveryError;
+use skep_access::{ClusterError, error::RecoveryError};
 use skep_data::manager_state::StoredService;
 use skep_model::MachineName;
 
@@ -74,6 +74,45 @@ impl Evidence<'_> {
         pinned.chain(others.cloned()).filter(is_open).collect()
     }
 
+    /// Refuses an answer of the user that matches none of the `open` volumes, or none of their copies.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`].
+    pub(super) fn check_answers(&self, open: &BTreeSet<NodeVolume>) -> Result<(), ClusterError> {
+        let refuse = |text: String, known: BTreeSet<String>| {
+            let fix = match known.is_empty() {
+                true => "omit that option".to_owned(),
+                false => format!("use one of {}", Vec::from_iter(known).join(", ")),
+            };
+            Err(ClusterError::refusal(text, fix))
+        };
+        let volumes = BTreeSet::from_iter(open.iter().map(|(_, volume)| volume.clone()));
+        if let Some(answer) = self.restore.iter().find(|answer| !volumes.contains(*answer)) {
+            return refuse(
+                format!("--restore {answer} matches no volume of this replacement"),
+                volumes,
+            );
+        }
+        let is_unused =
+            |answer: &&String| !self.copies.iter().any(|copy| self.names_copy(answer, copy));
+        let Some(answer) = self.keep.iter().find(is_unused) else { return Ok(()) };
+        let places = self.copies.iter().map(|copy| format!("{}:{}", copy.machine, copy.volume));
+        refuse(
+            format!("--keep {answer} matches no single copy that could be kept"),
+            places.collect(),
+        )
+    }
+
+    /// Returns whether `[NODE:]NAME` selects a copy, and no other.
+    fn names_copy(
+        &self,
+        answer: &str,
+        SurvivingCopy { machine, volume, .. }: &SurvivingCopy,
+    ) -> bool {
+        let is_only = self.copies.iter().filter(|copy| copy.volume == *volume).count() == 1;
+        answer == format!("{machine}:{volume}") || answer == volume && is_only
+    }
+
     /// Decides about the volume of a node.
     ///
     /// # Errors
@@ -85,10 +124,8 @@ impl Evidence<'_> {
         if self.is_per_node(volume) {
             return own.map_or(Ok(Choice::Restore), |own| keep(own));
         }
-        let is_named = |copy: &&&SurvivingCopy| {
-            let place = format!("{}:{volume}", copy.machine);
-            self.keep.iter().any(|one| *one == place || one == volume && copies.len() == 1)
-        };
+        let is_named =
+            |copy: &&&SurvivingCopy| self.keep.iter().any(|one| self.names_copy(one, copy));
         if let Some(named) = copies.iter().find(is_named) {
             return keep(named);
         }
@@ -172,7 +209,7 @@ mod tests {
         StoredService::of_service(&serde_json::from_value(service).unwrap(), &[])
     }
 
-    /// Decides about `db` of the lost node `a`. The words of `case` add facts: `pin`, `ran`, `replicas`, `keep` and
+    /// Decides about `db` of the lost node `a`. The words of `case` add facts: `pin`, `ran`, `replicas`, `keep`, `typo` and
     /// `restore`, and for a survivor such as `b`: `b-idle`, `b-used`, and `b-saved` if the backup has its copy.
     fn decide(source: &StateSource, case: &str) -> String {
         let words = Vec::from_iter(case.split(' '));
@@ -194,9 +231,13 @@ mod tests {
             saved: saved.map(place).collect(),
             copies: copies.collect(),
             keep: &answer("keep"),
-            restore: &answer("restore"),
+            restore: &[answer("restore"), Vec::from_iter(has("typo").then(|| "bd".into()))]
+                .concat(),
         };
         assert_eq!(evidence.list_open().first(), Some(&place("a")));
+        if evidence.check_answers(&evidence.list_open()).is_err() {
+            return "refused".into();
+        }
         match evidence.choose("a", "db") {
             Ok(Choice::Keep(machine)) => machine.to_string(),
             Ok(Choice::Restore) => "backup".into(),
@@ -212,6 +253,9 @@ mod tests {
             ("pin b-used", "backup"),
             ("pin a-idle b-idle", "a"),
             ("pin b-idle keep", "b"),
+            ("pin keep", "refused"),
+            ("pin b-idle c-idle keep", "refused"),
+            ("pin b-idle typo", "refused"),
         ] {
             assert_eq!(decide(&StateSource::Quorum, case), chosen, "{case}");
         }
@@ -227,7 +271,7 @@ mod tests {
             ("pin b-idle", "ask"),
             ("pin b-used c-used", "ask"),
             ("pin b-idle keep", "b"),
-            ("pin b-idle c-idle keep", "ask"),
+            ("pin b-idle c-idle keep", "refused"),
             ("pin b-idle restore", "backup"),
         ] {
             assert_eq!(decide(&StateSource::Backup, case), chosen, "{case}");

@@ -160,7 +160,8 @@ impl Replacement {
         Box::pin(supplies.run(cluster, context)).await
     }
 
-    /// Stops the tasks of the old machines that still work, and copies their volumes. After an error, the tasks return.
+    /// Stops the tasks of the old machines that still work, and copies their volumes. After an error, the node has its
+    /// earlier availability.
     pub(super) async fn move_volumes(
         &self,
         cluster: &Cluster,
@@ -184,9 +185,14 @@ impl Replacement {
             skep_data::volumes::label_node(&access.manager, node, &pinned, here, context.cancel)
                 .await?;
             pin_services(access, &Vec::from_iter(&pinned), context.cancel).await?;
+            let before =
+                access.nodes.iter().find(|one| one.id == *node).map(|one| one.availability.clone());
             swarm.update(node, &NodeUpdate::drain(), context.cancel).await?;
             if let Err(error) = Box::pin(copy_volumes(cluster, &old, &own, context)).await {
-                swarm.update(node, &NodeUpdate::activate(), &CancellationToken::new()).await?;
+                let undo = NodeUpdate { availability: before, ..NodeUpdate::default() };
+                if let Err(undone) = swarm.update(node, &undo, &CancellationToken::new()).await {
+                    context.events.warn(&old, format!("it stays drained: {undone}"));
+                }
                 return Err(error);
             }
         }

@@ -38,7 +38,7 @@ fn services_that_share_volumes_are_one_group() {
     let groups = group_volumes(&services, &["nfs".to_owned()].into());
     let found: Vec<_> =
         groups.iter().map(|group| (group.format_volumes(), group.services.len())).collect();
-    assert_eq!(found, [("x, y".to_owned(), 3)]);
+    assert_eq!(found, [("x, y".to_owned(), 3), ("z".to_owned(), 1)]);
     assert!(uses_volume(&services[4].spec, "slot-2") && !uses_volume(&services[4].spec, "x"));
 }
 

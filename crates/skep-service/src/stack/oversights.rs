@@ -12,6 +12,7 @@ const BACKUP: &str = "x-skep-backup";
 const HTTPS: &str = "x-skep-https";
 const PUBLIC: &str = "x-skep-public";
 const SCHEDULE: &str = "x-skep-schedule";
+const SCRATCH: &str = "x-skep-scratch";
 
 /// The env file that projects keep for development.
 pub(super) const DEFAULT_ENV_FILE: &str = ".env";
@@ -28,7 +29,7 @@ fn list_entries(node: Option<&Node>) -> &[Entry] {
 
 /// Returns the extension that a key is with up to two typing errors.
 fn find_extension(key: &str) -> Option<&'static str> {
-    [BACKUP, HTTPS, PUBLIC, SCHEDULE].into_iter().find(|extension| {
+    [BACKUP, HTTPS, PUBLIC, SCHEDULE, SCRATCH].into_iter().find(|extension| {
         key.starts_with("x-")
             && key.len() <= extension.len() + 2
             && strsim::osa_distance(&key.to_lowercase(), extension) <= 2

@@ -32,6 +32,7 @@ use crate::{
         container::name_server,
         limits::{Refusal, find_refusals},
     },
+    storage::SCRATCH_LABEL,
 };
 
 /// The objects that a service may refer to, by their names in the file.
@@ -109,6 +110,7 @@ pub(super) fn parse_service(
         );
     }
     let backup = fields.take("x-skep-backup");
+    let scratch = fields.take("x-skep-scratch");
     let route = fields.take("x-skep-https");
     let public = fields.take("x-skep-public");
     let schedule = fields.take("x-skep-schedule");
@@ -134,6 +136,7 @@ pub(super) fn parse_service(
         container["Labels"][ENCRYPTED_LABEL] = "true".into();
     }
     backup.inspect(|cursor| backup::add_labels(cursor, &mut spec));
+    scratch.inspect(|cursor| backup::add_paths(cursor, SCRATCH_LABEL, &mut spec));
     route.inspect(|route| https::add_route(&name, route, &mut spec));
     public.inspect(|cursor| public::add_label(cursor, &ports, &mut spec));
     schedule.inspect(|schedule| schedule::add_schedule(schedule, cursor, &mut spec));

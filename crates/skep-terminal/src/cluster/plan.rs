@@ -225,6 +225,9 @@ pub fn to_json(preview: &Preview) -> serde_json::Value {
             Operation::SendImage(transfer) => {
                 json!({ "step": "copy-image", "image": transfer.image(), "machines": transfer.nodes() })
             }
+            Operation::AdoptVolumes(adoption) => {
+                json!({ "step": "adopt-volumes", "volumes": adoption.list_names(), "machine": adoption.node.called() })
+            }
             Operation::PinVolumes(pin) => {
                 json!({ "step": "pin-volumes", "volumes": pin.volumes, "machine": pin.node.as_ref().map(|node| node.called()) })
             }
@@ -245,6 +248,7 @@ pub fn to_json(preview: &Preview) -> serde_json::Value {
         value["cost"] = json!(if matches!(
             operation,
             Operation::Remount { .. }
+                | Operation::AdoptVolumes(_)
                 | Operation::ReconnectNode { .. }
                 | Operation::SetEnginePort { .. }
                 | Operation::RepairHost(HostRepair { interrupts: true, .. })

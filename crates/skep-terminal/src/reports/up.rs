@@ -204,6 +204,7 @@ fn is_preparation(operation: &Operation) -> bool {
         operation,
         Operation::BuildImages(_)
             | Operation::SendImage(_)
+            | Operation::AdoptVolumes(_)
             | Operation::PinVolumes(_)
             | Operation::CreateDirectory(_)
             | Operation::CopyBind(_)

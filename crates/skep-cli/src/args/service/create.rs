@@ -3,10 +3,13 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use clap::{Args, ValueEnum};
-use skep_service::spec::{
-    Attachment, FileReference, GenericResource, Host, KeyValue, Label, Mount, NewMode, Options,
-    Ports, Preference, Resources, ServiceCreate, Ulimit,
-    container::{name_server, search_domain},
+use skep_service::{
+    spec::{
+        Attachment, FileReference, GenericResource, Host, KeyValue, Label, Mount, NewMode, Options,
+        Ports, Preference, Resources, ServiceCreate, Ulimit,
+        container::{name_server, search_domain},
+    },
+    storage::UNPINNED_LABEL,
 };
 
 use super::{
@@ -27,6 +30,9 @@ pub struct CreateArgs {
     // A list, so that a second one can be refused: elsewhere `--name` is the cluster.
     #[arg(long)]
     pub name: Vec<String>,
+    /// Keep the service on the node of its data
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
+    pub pin_volumes: bool,
     /// Service mode
     #[arg(long, value_enum, default_value_t)]
     pub mode: ModeArg,
@@ -136,8 +142,10 @@ impl CreateArgs {
     /// The requested service. `env` holds its variables, read from flags, files and the environment.
     pub fn service(self, env: Vec<String>) -> (ServiceCreate, RegistryFlags, Wait) {
         let (shared, registry) = self.flags.options();
+        let unpinned = KeyValue { key: UNPINNED_LABEL.into(), value: "true".into() };
+        let unpinned = (!self.pin_volumes).then_some(Label(unpinned));
         let options = Options {
-            labels: self.label,
+            labels: self.label.into_iter().chain(unpinned).collect(),
             container_labels: self.container_label,
             env,
             groups: self.group,

@@ -30,7 +30,11 @@ pub(super) async fn drain_nodes(context: &Context, args: &DrainArgs) -> Result<(
     let operation = context.operation().within(args.timeout);
     let drain = selected.drain(args.move_volumes.then_some(&access), args.nodes.force, operation);
     let is_previewed = args.move_volumes || args.nodes.dry.dry_run;
-    let preview = if is_previewed { drain.plan().await? } else { ActionPlan::default() };
+    let preview = if is_previewed {
+        dry_run::plan_with_consent(context, &drain).await?
+    } else {
+        ActionPlan::default()
+    };
     let moved = list_moved(&preview);
     plan.unplaceable.retain(|one| moved.iter().all(|service| service.spec.name != one.service));
     context.session().warn_of_interruptions(&plan);

@@ -12,7 +12,10 @@ use skep_terminal::reports::{
 
 use crate::{
     args::service::{Wait, WatchArgs},
-    commands::dry_run::submit_and_print,
+    commands::{
+        confirmation::{confirm_risks, with_questions},
+        dry_run::submit_and_print,
+    },
     context::Context,
     failure::Failure,
 };
@@ -60,12 +63,15 @@ pub(in crate::commands) async fn submit_rollback<T>(
     line: impl Fn(&str) -> String + Sync,
 ) -> Result<usize, Failure> {
     let names = Mutex::new(Vec::new());
-    let (ended, changed) = submit_and_print(context, rollback, |operation, _| {
+    let note = |operation: &Operation, _| {
         let Operation::ChangeService(change) = operation else { return None };
         names.lock().unwrap_or_else(PoisonError::into_inner).push(Id::new(change.name()));
         Some(line(change.name()))
-    })
-    .await?;
+    };
+    let consent = context.selection.consent().confirmed(context.global.typed.is_confirmed);
+    let ask = async |question| confirm_risks(context, &question).await;
+    let submit = async |consent| submit_and_print(rollback, consent, note).await;
+    let (ended, changed) = with_questions(consent, ask, submit).await??;
     match ended {
         Ok(_) => {}
         Err(error) if !rollouts.list().is_empty() => {

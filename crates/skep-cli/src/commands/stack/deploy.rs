@@ -23,7 +23,10 @@ use skep_terminal::reports::rollouts::Rollouts;
 use super::{read_input, say_urls};
 use crate::{
     args::{Format, stack::DeployArgs},
-    commands::{print_json_with, print_lines, print_text, service::change::registry_credentials},
+    commands::{
+        dry_run::plan_with_consent, print_json_with, print_lines, print_text,
+        service::change::registry_credentials,
+    },
     context::Context,
     failure::{Exit, Failure},
     progress::Progress,
@@ -54,7 +57,7 @@ pub(super) async fn deploy_stack(context: &Context, args: &DeployArgs) -> Result
         &show,
         context.operation(),
     ) {
-        deploy if args.dry_run => deploy.plan().await.map(drop),
+        deploy if args.dry_run => plan_with_consent(context, &deploy).await.map(drop),
         deploy => deploy.submit(context.selection.consent()).await,
     };
     match ended {
@@ -140,12 +143,6 @@ impl Screen<'_> {
     fn show_plan(&self, rollout: &Rollout) -> Result<(), Failure> {
         let Self { context, args, .. } = self;
         let plan = rollout.plan();
-        for (services, volumes) in &rollout.needs().unpinned {
-            let text = format!(
-                "{services} may move to another node, and start there without the data of {volumes}; --pin-volumes prevents that"
-            );
-            context.events.warn("", text);
-        }
         if args.dry_run {
             let operations = Operation::of_preparations(rollout.needs());
             let steps = operations.iter().flat_map(Operation::steps);

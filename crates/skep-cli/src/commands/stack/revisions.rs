@@ -8,7 +8,7 @@ use skep_terminal::reports::{
 
 use crate::{
     args::{DryRun, Format, Listing, service::Wait},
-    commands::{print_json, print_lines, print_text, service::watch},
+    commands::{dry_run::plan_with_consent, print_json, print_lines, print_text, service::watch},
     context::Context,
     failure::Failure,
 };
@@ -46,7 +46,7 @@ pub(super) async fn roll_back(
     let operation = context.operation().within(wait.timeout);
     let rollback = services.restore_stack(stack, to, wait.into(), &show, operation);
     let count = if dry.dry_run {
-        let steps = rollback.plan().await?.steps;
+        let steps = plan_with_consent(context, &rollback).await?.steps;
         let of_services = || Vec::from_iter(steps.into_iter().map(|(step, _)| step));
         let lines = rollouts.preview_restoration().unwrap_or_else(of_services);
         print_lines(&lines)?;

@@ -13,7 +13,7 @@ use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::schedule::{HOLD_LABEL, RESTORING};
 use skep_service::{
-    pins::{LABEL_PREFIX, MOVING, is_held},
+    pins::{MOVING, is_held, read_label},
     readiness::list_checking_nodes,
     routes::is_entrance,
 };
@@ -74,8 +74,8 @@ pub(super) async fn read_data(
             .any(|value| value.starts_with(RESTORING));
     let moves = inventory.nodes.iter().filter(|_| !is_restoring).flat_map(|node| {
         let moving = node.labels.iter().filter(|(_, value)| *value == MOVING);
-        let volumes = moving.filter_map(|(label, _)| label.strip_prefix(LABEL_PREFIX));
-        volumes.map(|volume| (node.called().to_owned(), volume.to_owned(), volume.to_owned()))
+        let volumes = moving.filter_map(|(label, _)| read_label(label));
+        volumes.map(|volume| (node.called().to_owned(), volume.clone(), volume))
     });
     let held = inventory.services.iter().filter(|service| is_held(&service.spec));
     let unanswered = inventory.silent.iter().filter(|node| node.is_unexpected());
@@ -104,16 +104,17 @@ pub(super) async fn read_data(
         false => None,
     };
     Ok(DataReadings {
-        backups,
         readings: [
             judge_volumes(Kind::StrayData, strays),
             judge_volumes(Kind::UnfinishedMove, moves),
+            super::unkept::judge_unkept(&inventory, backups.is_some(), is_restoring),
             of_proxy,
             Vec::from_iter(watchers.as_ref().map(super::alerts::judge_watchers)),
             Vec::from_iter(super::drift::judge_unchecked(&inventory.services)),
             Vec::from_iter(super::drift::judge_services(cluster, &inventory.services)),
         ]
         .concat(),
+        backups,
         held: held.map(|service| service.spec.name.clone()).collect(),
         unanswered,
         needing: list_needing_nodes(&inventory.services, &inventory.nodes),

@@ -14,10 +14,11 @@ use skep_lifecycle::{
 use skep_model::{Advice, Reading, ReadingKind as Kind};
 use skep_service::{
     api::{Mode, Service},
-    pins::LABEL_PREFIX,
+    pins::read_label,
     placement::{Obstacle, evaluate_nodes, find_inactive_node},
     readiness::{NODE_DIRECTORY, UNCHECKED_LABEL},
     routes::{PROXY_SERVICE, PROXY_STACK, Route, is_entrance},
+    writers::describe_source,
 };
 use skep_swarm::{Node, NodeId};
 
@@ -160,10 +161,8 @@ pub(super) fn judge_placement(service: &Service, nodes: &[Node]) -> Option<Readi
     let volume = sites.first()?.obstacles.iter().find_map(|obstacle| {
         let Obstacle::Constraint { constraint, .. } = obstacle else { return None };
         let label = constraint.strip_prefix("node.labels.")?.split_once("==")?.0.trim();
-        label
-            .strip_prefix(LABEL_PREFIX)
-            .filter(|_| nodes.iter().all(|node| !node.labels.contains_key(label)))
+        read_label(label).filter(|_| nodes.iter().all(|node| !node.labels.contains_key(label)))
     })?;
-    let text = format!("no node has the label of volume {volume}, which {name} needs");
+    let text = format!("no node has the label of {}, which {name} needs", describe_source(&volume));
     Some(Reading::new(Kind::LostPin, "", Some(1), text, true))
 }

@@ -43,6 +43,10 @@ pub struct SharedVolumes {
     writers: BTreeMap<String, String>,
     /// Whether only containers that never pause write to them.
     is_exempt: bool,
+    /// The directory of each that is outside of the engine's directory.
+    pub directories: BTreeMap<String, String>,
+    /// Whether its only member is a single file or a disk, which is read while its writers run.
+    pub is_file: bool,
 }
 
 impl SharedVolumes {
@@ -56,6 +60,8 @@ impl SharedVolumes {
             Self {
                 node: node.into(),
                 names,
+                directories: BTreeMap::new(),
+                is_file: false,
                 is_exempt: writers.is_empty() && !exempt.is_empty(),
                 writers: writers
                     .iter()
@@ -76,7 +82,7 @@ impl SharedVolumes {
         context: Context<'_>,
     ) -> Result<BTreeSet<String>, ClusterError> {
         let Context { events, cancel, .. } = context;
-        let Some(max_pause) = max_pause.filter(|_| !self.is_exempt) else {
+        let Some(max_pause) = max_pause.filter(|_| !self.is_exempt && !self.is_file) else {
             return self.export_live(access, outputs, context).await.map(|()| BTreeSet::new());
         };
         let node = access.find_node(&self.node)?;
@@ -86,6 +92,10 @@ impl SharedVolumes {
         let token = format!("skep-{:016x}", RandomState::new().hash_one(&self.names));
         let what = format!("copying volume {}", Vec::from_iter(self.names.clone()).join(", "));
         let script = format!("{TAR}work=$1/skep-outgoing/$2\n{MIRROR}{EXPORT}");
+        let locate = |name: &String| {
+            self.directories.get(name).cloned().unwrap_or(format!("{root}/volumes/{name}/_data"))
+        };
+        let directories = Vec::from_iter(self.names.iter().map(locate));
         let command = Command::script(&what, script)
             .args([
                 root,
@@ -94,6 +104,7 @@ impl SharedVolumes {
                 EXEMPT_STACKS.join(" "),
             ])
             .args(&self.names)
+            .args(directories)
             .as_root()
             .exact_deadline(TRANSFER_TIMEOUT);
         let step = events.step(&self.node, &what);

@@ -30,8 +30,11 @@ impl VolumeFiles {
     pub async fn undo_commit(
         &self,
         existing: &BTreeSet<String>,
-        Context { events, cancel, .. }: Context<'_>,
+        context @ Context { events, cancel, .. }: Context<'_>,
     ) -> Result<(), ClusterError> {
+        if self.outside.is_some() {
+            return self.undo_outside(existing, context).await;
+        }
         let name = &self.place.name;
         let number_names = |suffix: &'static str| {
             (1..).map(move |number: u32| match number {
@@ -40,10 +43,7 @@ impl VolumeFiles {
             })
         };
         let old = number_names("old").find(|old| !existing.contains(old)).unwrap_or_default();
-        let list = self
-            .script("listing", r#"[ ! -d "$1" ] || find "$1" -mindepth 1 -print -quit"#)
-            .arg(self.data_path(&old));
-        if self.guest.run(&list, cancel).await?.stdout.is_empty() {
+        if !self.has_files_at(self.data_path(&old), cancel).await? {
             // An interrupted command may have left it empty.
             return Ok(delete_volume(&self.engine, &old, cancel).await?);
         }

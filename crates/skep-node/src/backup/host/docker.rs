@@ -168,10 +168,10 @@ impl Streams for Docker {
 }
 
 fn describe_container(launch: Launch, uuid: &str) -> ContainerCreateBody {
-    let bind = |(source, target): (String, &str)| Mount {
+    let bind = |(source, target): (String, String)| Mount {
         typ: Some(MountType::BIND),
         source: Some(source),
-        target: Some(target.into()),
+        target: Some(target),
         ..Default::default()
     };
     let program = format!("{NODE_DIRECTORY}:{TASK_DIRECTORY}:ro");
@@ -179,7 +179,7 @@ fn describe_container(launch: Launch, uuid: &str) -> ContainerCreateBody {
         auto_remove: Some(true),
         init: Some(true),
         binds: Some([program].into_iter().chain(launch.volumes).collect()),
-        mounts: Some(launch.directory.into_iter().map(bind).collect()),
+        mounts: Some(launch.binds.into_iter().map(bind).collect()),
         // The host's network has IPv6 and the host's names.
         network_mode: Some(if launch.has_network { "host" } else { "none" }.into()),
         // A log would keep a copy of the output.

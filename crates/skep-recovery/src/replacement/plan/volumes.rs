@@ -10,7 +10,7 @@ use skep_data::{
 };
 use skep_deploy::ownership::list_replaced_versions;
 use skep_model::MachineName;
-use skep_service::{api::Container, routes::is_entrance_volume};
+use skep_service::{api::Container, routes::is_entrance_volume, storage::is_path};
 use skep_swarm::NodeId;
 
 use crate::replacement_mark::{Origin, Placement};
@@ -54,7 +54,7 @@ impl Replacement {
             source: &swarm.source,
             services: &swarm.services,
             lost: self.list_lost().iter().map(|one| one.name.to_string()).collect(),
-            pins: pins.map(|(volume, id)| (volume.into(), name_of(id))).collect(),
+            pins: pins.map(|(volume, id)| (volume, name_of(id))).collect(),
             mounted: mounted.collect(),
             saved: self.list_saved(reader).await?,
             copies: Vec::new(),
@@ -75,6 +75,10 @@ impl Replacement {
         open.retain(|(node, volume)| !is_remote(volume) && !self.is_placed(node, volume));
         evidence.copies =
             self.list_copies(machines, &disks, &open, &earlier, &swarm.services).await?;
+        // An interrupted run has used its answers already.
+        if earlier.is_empty() {
+            evidence.check_answers(&open)?;
+        }
         // A copy that was in use or has a pin comes before a stray one.
         let mut open = Vec::from_iter(open);
         open.sort_by_key(|place| !evidence.mounted.contains(place));
@@ -157,26 +161,31 @@ impl Replacement {
     ) -> Result<Vec<SurvivingCopy>, ClusterError> {
         let mut copies = Vec::new();
         for (machine, all) in disks.iter().filter(|(machine, _)| self.stays(machine)) {
-            for data in
-                all.iter().filter(|data| open.iter().any(|(_, volume)| *volume == data.name))
-            {
+            let listed =
+                all.iter().filter(|data| open.iter().any(|(_, volume)| *volume == data.name));
+            // An engine only knows the directories of its running tasks.
+            let own =
+                open.iter().filter(|(node, source)| node == machine.as_str() && is_path(source));
+            let names = listed.map(|data| &data.name).chain(own.map(|(_, source)| source));
+            for name in BTreeSet::from_iter(names) {
                 let is_restored = earlier.iter().any(|one| {
-                    one.machine == *machine && one.volume == data.name && one.origin != Origin::Kept
+                    one.machine == *machine && one.volume == *name && one.origin != Origin::Kept
                 });
                 let record = cluster.machine(machine.as_str())?;
-                let files =
-                    VolumeFiles::of_machine(cluster, record, &data.name, context.cancel).await?;
+                let files = VolumeFiles::of_machine(cluster, record, name, context.cancel).await?;
                 if is_restored || !files.has_files(context.cancel).await? {
                     continue;
                 }
-                let is_used = data.services.iter().any(|user| {
+                let mut users =
+                    all.iter().filter(|data| data.name == *name).flat_map(|data| &data.services);
+                let is_used = users.any(|user| {
                     services
                         .iter()
-                        .all(|one| one.name != *user || one.is_single || is_pinned(one, data))
+                        .all(|one| one.name != *user || one.is_single || is_pinned(one, name))
                 });
                 copies.push(SurvivingCopy {
                     machine: machine.clone(),
-                    volume: data.name.clone(),
+                    volume: name.clone(),
                     is_used,
                 });
             }
@@ -255,7 +264,7 @@ impl Replacement {
             // The record only has the second name of a host once the host is set aside.
             let all = disks.get(&old).or(disks.get(&succession.name)).into_iter().flatten();
             for data in all.filter(|data| data.is_stored() && data.name != CACHE_VOLUME) {
-                if data.kind != DataKind::Named {
+                if data.kind != DataKind::Named && evidence.pins.get(&data.name) != Some(&former) {
                     let text = format!("{data} stays on the old {former}");
                     self.findings.push((text, "the new tasks start without that data"));
                     continue;
@@ -300,8 +309,8 @@ impl Replacement {
     }
 }
 
-fn is_pinned(service: &StoredService, data: &Data) -> bool {
-    service.constraints.contains(&skep_service::pins::format_constraint(&data.name))
+fn is_pinned(service: &StoredService, source: &str) -> bool {
+    service.constraints.contains(&skep_service::pins::format_constraint(source))
 }
 
 /// Returns the newest backup of a volume, if that can be restored.

@@ -6,11 +6,10 @@
 use serde_json::{Value, json};
 
 use crate::{
-    change::diff_specs,
+    change::{QUICK_LABEL, diff_specs},
     stack::{StackService, overlap::can_overlap},
 };
 
-const QUICK_LABEL: &str = "skep.quick-update";
 const UNATTENDED_LABEL: &str = "skep.unattended-update";
 
 /// All new tasks start at once, before the old ones stop. Swarm needs seconds to stop a task.

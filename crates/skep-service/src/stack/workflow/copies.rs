@@ -1,6 +1,9 @@
 //! Finds the files that a Dockerfile copies from this host. Source: <https://docs.docker.com/reference/dockerfile/#copy>.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use super::{
     bases::read_dockerfile,
@@ -21,6 +24,9 @@ pub struct CopiedPath {
     pub pattern: String,
     /// The values of `--exclude`.
     pub excludes: Vec<String>,
+    /// Its path in the image. It is relative if only the base image knows the working directory, and `None` in a stage
+    /// before the last.
+    pub destination: Option<PathBuf>,
 }
 
 impl Build {
@@ -28,6 +34,16 @@ impl Build {
     #[doc(hidden)]
     pub fn list_copied_paths(&self) -> Vec<CopiedPath> {
         find_copied_paths(&read_dockerfile(self), &self.arguments, self.target())
+    }
+
+    /// Returns whether the build fills a directory of the image with a whole directory. A single file, such as the
+    /// settings of a database, does not count.
+    pub fn supplies_directory(&self, directory: &str) -> bool {
+        self.list_copied_paths().iter().any(|copied| {
+            copied.destination.as_deref() == Some(Path::new(directory))
+                && (copied.from.is_some()
+                    || Path::new(&self.context).join(&copied.pattern).is_dir())
+        })
     }
 }
 
@@ -48,12 +64,17 @@ fn find_copied_paths(
     };
     let mut variables = BTreeMap::new();
     let mut stage = None;
+    let mut directory = PathBuf::new();
     let mut paths = Vec::new();
     for instruction in split_instructions(text) {
         let words = Vec::from_iter(instruction.iter().map(|(_, word)| *word));
         let Some((verb, words)) = words.split_first() else { continue };
         match verb.to_ascii_uppercase().as_str() {
-            "FROM" => stage = Some(stage.map_or(0, |earlier| earlier + 1)),
+            "FROM" => {
+                stage = Some(stage.map_or(0, |earlier| earlier + 1));
+                directory.clear();
+            }
+            "WORKDIR" => directory.push(expand(&words.join(" "), &variables)),
             verb @ ("ARG" | "ENV") => {
                 for (name, default) in list_assignments(verb, words) {
                     let given = arguments.get(name).filter(|_| verb == "ARG").cloned();
@@ -70,11 +91,13 @@ fn find_copied_paths(
                 };
                 let mut sources: Vec<String> = serde_json::from_str(&operands.join(" "))
                     .unwrap_or_else(|_| operands.iter().map(|word| (*word).to_owned()).collect());
-                sources.pop();
+                let destination = sources.pop().filter(|_| stage.as_ref() == needed.last());
+                let destination = destination.map(|path| directory.join(expand(&path, &variables)));
                 paths.extend(sources.iter().map(|source| CopiedPath {
                     from: list_values("--from=").pop(),
                     pattern: expand(source, &variables),
                     excludes: list_values("--exclude="),
+                    destination: destination.clone(),
                 }));
             }
             _ => {}
@@ -113,6 +136,18 @@ mod tests {
         };
         assert_eq!(list(None), ["lib", "src/*.py", "web", "a b", "build/out"]);
         assert_eq!(list(Some("dev")), ["."]);
+    }
+
+    #[test]
+    fn only_the_last_stage_has_destinations() {
+        let text = "FROM a AS build\nWORKDIR /src\nCOPY . /data\nFROM a\nCOPY a b\nWORKDIR /srv\n\
+            WORKDIR www\nCOPY --from=build /out .\nCOPY c /etc/\n";
+        let found = find_copied_paths(text, &BTreeMap::new(), None).into_iter();
+        let expected = [None, Some("b"), Some("/srv/www"), Some("/etc")];
+        assert_eq!(
+            Vec::from_iter(found.map(|copied| copied.destination)),
+            expected.map(|path| path.map(PathBuf::from))
+        );
     }
 
     proptest! {

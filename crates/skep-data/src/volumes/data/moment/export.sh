@@ -1,5 +1,6 @@
 # shellcheck shell=sh
-# Writes volumes as they were at one moment: export DATA_ROOT TOKEN MAX_PAUSE_SECONDS EXEMPT_STACKS VOLUME…
+# Writes volumes as they were at one moment: export DATA_ROOT TOKEN MAX_PAUSE_SECONDS EXEMPT_STACKS SOURCE… DIRECTORY…
+# A source is the name of a volume or a bound path, and each has one directory.
 # It follows mirror.sh. The output has tar archives and notes, both in records of 64 KiB. A note begins with the token.
 #
 # Locks tell other processes that this one has ended, however it ends:
@@ -9,10 +10,15 @@
 : "${work:?}"
 root=$1 token=$2 limit=$3 exempt=$4
 shift 4
-volumes=$*
-for volume; do
+sources=
+for _ in $(seq $(($# / 2))); do
+    sources="$sources$1
+"
     shift
-    set -- "$@" "$volume/_data"
+done
+for directory; do
+    shift
+    set -- "$@" ".$(readlink -f "$directory")"
 done
 
 write_note() { printf '%-65536s' "$token $*"; }
@@ -22,20 +28,22 @@ fail() {
     exit 1
 }
 
+# No filter matches a bound path, so with one of those this lists all containers.
 list_containers() {
-    for volume in $volumes; do set -- "$@" --filter "volume=$volume"; done
+    echo "$sources" | grep -q ^/ || for volume in $sources; do set -- "$@" --filter "volume=$volume"; done
     docker ps --quiet "$@"
 }
 
 # Prints the IDs of the containers in the state $1 that can write to a volume, and may be paused.
 list_writers() {
     users=$(list_containers --filter "status=$1") || return
-    format='{{.Id}} /{{index .Config.Labels "com.docker.stack.namespace"}}{{range .Mounts}}{{if .RW}} {{.Name}}{{end}}{{end}}'
+    format='{{.Id}} /{{index .Config.Labels "com.docker.stack.namespace"}}'
+    format=$format'{{range .Mounts}}{{if .RW}} {{if eq .Type "volume"}}{{.Name}}{{else}}{{.Source}}{{end}}{{end}}{{end}}'
     users=$(echo "$users" | xargs -r docker container inspect --format "$format") || return
     echo "$users" | while read -r id stack written; do
         case " $exempt " in *" ${stack#/} "*) continue ;; esac
-        for volume in $volumes; do
-            case " $written " in *" $volume "*) echo "$id" && break ;; esac
+        printf %s "$sources" | while read -r source; do
+            case " $written " in *" $source "*) echo "$id" && break ;; esac
         done
     done
 }
@@ -130,7 +138,7 @@ setsid flock "$work" sh -c 'sh -c "$2" skep-watchdog "$1" 0; rm -rf "$1"' skep-c
 # The next volumes need the space at once.
 trap 'rm -rf "$work/copy"' EXIT
 
-cd "$root/volumes" || exit
+cd / || exit
 users=$(list_containers --all)
 reason='a process has begun to write to them; run the command again'
 if [ -n "$users" ]; then

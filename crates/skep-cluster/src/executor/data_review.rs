@@ -1,17 +1,32 @@
-//! What operations do to data: the volumes that are deleted or left behind, and those that new tasks lack.
+//! What drains and removals do to data. Deployments and changes of services plan their own.
 
 use std::{collections::BTreeSet, fmt::Display};
 
 use skep_access::{Cluster, ClusterError};
 use skep_context::scaled;
-use skep_data::volumes::{Data, DataKind, Inventory, WARNING_TIMEOUT, read_machines};
+use skep_data::volumes::{Data, DataKind, Inventory, Safekeeping, WARNING_TIMEOUT, read_machines};
 use skep_model::MachineName;
-use skep_service::{api::Service, pins::list_pinned_volumes, stack::NAMESPACE_LABEL};
+use skep_service::{
+    api::{Mode, Service},
+    pins::{declines_pins, has_pin, list_pinned_volumes},
+    stack::NAMESPACE_LABEL,
+    storage::list_data,
+};
 use skep_swarm::{Availability, Node};
 use tokio::time::timeout;
 
-use super::Executor;
-use crate::operation::{Operation, ServiceChange};
+use super::{Executor, lock};
+use crate::operation::Operation;
+
+/// What the drains and removals of a plan mean for data.
+#[derive(Debug, Clone, Default)]
+pub(super) struct DataReview {
+    pub(super) warnings: Vec<String>,
+    /// The data that tasks would start without on other nodes.
+    pub(super) losses: Vec<String>,
+    /// The anonymous volumes that an engine would delete with their services.
+    safekeeping: Safekeeping,
+}
 
 /// The operations of a plan that concern data, by what happens.
 #[derive(Default)]
@@ -22,7 +37,6 @@ struct Effects<'o> {
     moved_volumes: BTreeSet<&'o String>,
     removed_stacks: Vec<&'o String>,
     removed_services: Vec<&'o String>,
-    changed_services: Vec<&'o ServiceChange>,
 }
 
 impl<'o> Effects<'o> {
@@ -50,9 +64,6 @@ impl<'o> Effects<'o> {
                 Operation::RemoveStack { stack } => effects.removed_stacks.push(stack),
                 Operation::RemoveStacks { stacks, .. } => effects.removed_stacks.extend(stacks),
                 Operation::RemoveService { name, .. } => effects.removed_services.push(name),
-                Operation::ChangeService(change) if change.may_lack_data() => {
-                    effects.changed_services.push(change);
-                }
                 _ => {}
             }
         }
@@ -60,26 +71,59 @@ impl<'o> Effects<'o> {
     }
 
     fn concerns_services(&self) -> bool {
-        !self.removed_stacks.is_empty()
-            || !self.removed_services.is_empty()
-            || !self.changed_services.is_empty()
+        !self.removed_stacks.is_empty() || !self.removed_services.is_empty()
     }
 
-    fn list_warnings(&self, inventory: &Inventory) -> Vec<String> {
+    fn review(&self, inventory: &Inventory, has_logins: bool) -> DataReview {
+        let is_removed =
+            |service: &Service| is_removed(service, &self.removed_stacks, &self.removed_services);
         let silent = self.drained_nodes.iter().filter_map(|node| inventory.explain_silence(node));
+        let mut review = DataReview {
+            warnings: silent.map(describe_unknown).collect(),
+            losses: Vec::new(),
+            safekeeping: inventory.plan_adoptions(|service| has_logins && is_removed(service)),
+        };
+        for adoption in inventory.plan_adoptions(|service| !is_removed(service)).adoptions {
+            let name = &adoption.service.spec.name;
+            review.losses.extend(self.drained_nodes.contains(&adoption.node.called()).then(|| format!(
+                "the next task of {name} starts with an empty volume at {}; to keep the data, restart {name} first, which \
+                 gives that volume a name",
+                adoption.format_targets()
+            )));
+        }
         let stranded = inventory.list_data().filter(|data| {
-            data.is_stored()
-                && !data.services.is_empty()
+            data.needs_its_node()
                 && self.drained_nodes.contains(&data.node.as_str())
                 && !self.moved_volumes.contains(&data.name)
         });
-        let deleted = inventory.list_deleted_with(|service| {
-            is_removed(service, &self.removed_stacks, &self.removed_services)
-        });
-        let lacking = self.changed_services.iter().flat_map(|change| change.list_gaps(inventory));
-        let gaps = deleted.into_iter().chain(lacking).map(|gap| gap.to_string());
-        silent.map(describe_unknown).chain(stranded.map(describe_stranded)).chain(gaps).collect()
+        for data in stranded {
+            let users =
+                inventory.services.iter().filter(|one| !is_removed(one) && runs_with(one, data));
+            for service in users {
+                let may_move =
+                    !has_pin(&service.spec) && can_run_elsewhere(service, data, inventory);
+                let text = describe_stranded(data, &service.spec.name, may_move);
+                match may_move && !declines_pins(&service.spec) {
+                    true => review.losses.push(text),
+                    false => review.warnings.push(text),
+                }
+            }
+        }
+        review
     }
+}
+
+/// Returns whether a service that Swarm places needs this copy of its data.
+fn runs_with(Service { spec, .. }: &Service, data: &Data) -> bool {
+    let is_data = list_data(spec)
+        .any(|mount| mount.source == data.name || mount.source.contains(".Task.Slot"));
+    let is_used = data.mounts.iter().any(|mount| mount.service == spec.name);
+    let is_global = matches!(spec.mode, Mode::Global {} | Mode::GlobalJob {});
+    is_data && !is_global && (is_used || data.is_pinned && data.services.contains(&spec.name))
+}
+
+fn can_run_elsewhere(service: &Service, data: &Data, inventory: &Inventory) -> bool {
+    inventory.list_sites(service).iter().any(|site| site.called() != data.node)
 }
 
 fn is_removed(Service { spec, .. }: &Service, stacks: &[&String], services: &[&String]) -> bool {
@@ -94,32 +138,54 @@ pub(super) fn removes_service(operations: &[Operation], service: &Service) -> bo
 }
 
 impl Executor<'_> {
+    /// Reviews the operations of a change, once.
+    pub(super) async fn review_data(&self, operations: &[Operation]) -> DataReview {
+        let known = lock(&self.reviewed).data.clone();
+        let review = match known {
+            Some(review) => review,
+            None => Box::pin(self.inspect_data(operations)).await,
+        };
+        lock(&self.reviewed).data = Some(review.clone());
+        review
+    }
+
+    /// Gives the anonymous volumes of the services that the change removes names, so that they outlive them.
+    pub(crate) async fn adopt_removed(&self) -> Result<(), ClusterError> {
+        let planned = lock(&self.reviewed).data.as_ref().map(|review| review.safekeeping.clone());
+        match planned.filter(|safekeeping| !safekeeping.is_empty()) {
+            Some(safekeeping) => safekeeping.run(&self.reach_nodes().await?, self.context).await,
+            None => Ok(()),
+        }
+    }
+
     /// The change must not depend on the answers, because it may be what repairs a node.
-    pub(super) async fn list_data_warnings(&self, operations: &[Operation]) -> Vec<String> {
+    async fn inspect_data(&self, operations: &[Operation]) -> DataReview {
         let effects = Effects::of(operations);
         // The nodes of another swarm are out of reach, and its commands for services stay those of docker.
         let has_swarm =
             || self.open_cluster().is_ok_and(|cluster| cluster.record().swarm.is_some());
         let needs_inventory = effects.concerns_services() && self.place.is_some()
             || !effects.drained_nodes.is_empty() && (self.swarm.is_some() || has_swarm());
-        let mut warnings = Vec::new();
+        let mut review = DataReview::default();
         if needs_inventory {
             let inventory = async {
                 Inventory::take_briefly(&self.reach_nodes().await?, self.context.cancel).await
             };
             match Box::pin(inventory).await {
-                Ok(inventory) => warnings = effects.list_warnings(&inventory),
+                Ok(inventory) => review = effects.review(&inventory, self.place.is_some()),
                 Err(error) if error.is_cancelled() => {}
-                Err(error) => warnings.push(describe_unknown(error)),
+                Err(error) => review.warnings.push(describe_unknown(error)),
             }
         }
         if !effects.removed_machines.is_empty()
             && let Ok(cluster) = self.open_cluster()
         {
-            warnings.extend(self.list_lost_volumes(&cluster, &effects.removed_machines).await);
-            warnings.extend(describe_release(&cluster).filter(|_| effects.removes_cluster));
+            review
+                .warnings
+                .extend(self.list_lost_volumes(&cluster, &effects.removed_machines).await);
+            review.warnings.extend(describe_release(&cluster).filter(|_| effects.removes_cluster));
         }
-        warnings
+        review
     }
 
     /// Names the volumes that are deleted with machines, or stay on hosts.
@@ -175,7 +241,7 @@ fn list_pinned(cluster: &Cluster, machine: &MachineName, nodes: &[Node]) -> Vec<
     let own = nodes
         .iter()
         .filter(|node| cluster.machine_of(node).is_some_and(|one| one.name == *machine));
-    own.flat_map(|node| list_pinned_volumes(&node.labels)).map(str::to_owned).collect()
+    own.flat_map(|node| list_pinned_volumes(&node.labels)).collect()
 }
 
 fn name_data(data: &Data) -> String {
@@ -202,19 +268,12 @@ fn describe_unknown(reason: impl Display) -> String {
 }
 
 /// `volume shop_data stays on worker1, and the tasks of shop_db wait for it`
-pub fn describe_stranded(data: &Data) -> String {
-    let effect = match data.kind {
-        DataKind::Anonymous => "start with an empty one; only a named volume can be moved",
-        _ if data.is_pinned => "wait for it",
-        _ => "lack its data on other nodes",
-    };
-    let node = &data.node;
-    let text =
-        format!("{data} stays on {node}, and the tasks of {} {effect}", data.format_services());
+fn describe_stranded(data: &Data, service: &str, may_move: bool) -> String {
+    let effect = if may_move { "lack its data on other nodes" } else { "wait for it" };
+    let text = format!("{data} stays on {}, and the tasks of {service} {effect}", data.node);
     match data.kind {
-        DataKind::Named => {
-            format!("{text}; a drain with --move-volumes moves those of services with one task")
-        }
+        DataKind::Named => format!("{text}; a drain with --move-volumes moves it"),
+        _ if may_move => format!("{text}; restart {service} first, which pins it"),
         _ => text,
     }
 }
