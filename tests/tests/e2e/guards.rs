@@ -11,8 +11,8 @@ use crate::dashboard::window::Window;
 enum Attempt {
     /// Commands of `blog.sh`, and lines of their output.
     Shell(&'static str, &'static str),
-    /// A key of `skep ui`, and the text that follows its confirmation. With commands, the test confirms that text too, and
-    /// runs them.
+    /// A key of `skep ui`, and the text that follows its confirmation. The test runs the commands while the
+    /// view is open.
     Keys(&'static str, &'static str, Option<&'static str>),
 }
 
@@ -144,26 +144,28 @@ const GUARDS: [Guard; 7] = [
     },
     Guard {
         name: "data",
-        prepare: "ann service ps -q blog_app >$ANN/tasks",
+        // The docker CLI gives the volume no name.
+        prepare: "ann ssh web1 docker service create -d --name older --init --no-resolve-image --constraint node.hostname==web1 \
+                  --mount dst=/data $BASE sleep 1d && await ann service exec older touch /data/row",
         attempts: &[
             (
                 "dashboard",
                 Shell(
-                    r#"post '?ask' "{\"do\": \"restart\", \"service\": \"$(app_id)\"}""#,
-                    "blog_app has an anonymous volume at /cache…\nstatus 428",
+                    r#"post '' "{\"do\": \"drain\", \"node\": \"$(node_id web1)\"}""#,
+                    "…the next task of older starts with an empty volume at /data…\nstatus 409",
                 ),
             ),
-            ("ui", Keys("R", "blog_app has an anonymous volume", None)),
-            // The engine refuses this update, so a warning can only precede it.
+            ("ui", Keys("d", "next task of older", None)),
             (
-                "service",
+                "node",
                 Shell(
-                    "ann service update --force --constraint-add wrong blog_app",
-                    "warning: blog_app has an anonymous volume at /cache…\nerror: …",
+                    "ann node drain web1",
+                    "error: the next task of older starts with an empty volume at /data…",
                 ),
             ),
+            ("service", Shell("ann service scale older=2", "error: older has data at /data, …")),
         ],
-        finish: "ann service ps -q blog_app | diff $ANN/tasks -",
+        finish: "ann service exec older rm /data/row && ann ssh web1 docker service rm older",
     },
     Guard {
         name: "routes",
@@ -174,10 +176,10 @@ const GUARDS: [Guard; 7] = [
                 "dashboard",
                 Shell(
                     r#"post '' "{\"do\": \"roll-back\", \"service\": \"$(app_id)\"}" && visit_blog"#,
-                    "status 200\n82",
+                    "status 204\n82",
                 ),
             ),
-            ("ui", Keys("r", "Continue?", Some("await 'visit_blog | grep 81'"))),
+            ("ui", Keys("r", "rollback completed", Some("await 'visit_blog | grep 81'"))),
             ("service", Shell("ann service rollback blog_app && visit_blog", "82")),
         ],
         finish: "ann stack rm blog && ! visit_blog | grep 82 && cd $ANN/shop && omits blog ann plan && curl -f https://shop.example",
@@ -217,7 +219,7 @@ pub(crate) fn play_all(lab: &Lab, session: &Session<'_>) {
                     let mut window = open_view(lab);
                     window.press(&format!("{keys}y"));
                     window.until(&title, |shown| shown.contains(text));
-                    window.press(if commands.is_some() { "y" } else { "n" });
+                    window.press("n");
                     commands.inspect(|commands| follow(&title, commands, ""));
                     window.press("q");
                     window.ends();

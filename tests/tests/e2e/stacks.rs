@@ -18,6 +18,8 @@ const IMAGES: &str = "cd / && for tag in 1 2; do tar -ch bin/sh bin/sleep \
     $(for program in sh sleep; do ldd /bin/$program | grep -o '/[^ ]*' | grep -v :; done | sort -u) \
     2>/dev/null | docker import - web:$tag; done";
 
+const PIN: &str = "node.labels.skep.volume.s_data==here";
+
 pub(crate) fn they_are_deployed_and_pruned_as_docker_does() {
     let lab = Lab::with_machines("stacks");
     lab.up("--workers 0").succeeds();
@@ -102,14 +104,23 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     let expected_others = others(lab);
     assert_eq!(expected.len(), 3);
 
-    // skep must not change a stack that docker has deployed.
-    only(&deploy(lab, EVERYTHING, "--dry-run").succeeds(), "= ");
+    // skep only adds a pin to a stack that docker has deployed.
+    let plan = deploy(lab, EVERYTHING, "--dry-run").succeeds();
+    let changes = plan.lines().into_iter().map(str::trim).filter(|line| !line.starts_with("= "));
+    let constraint = format!("+ TaskTemplate.Placement.Constraints: \"{PIN}\"");
+    assert_eq!(
+        Vec::from_iter(changes),
+        ["+ keep volume s_data on manager1", "~ service s_front", &constraint]
+    );
     lab.skep("stack rm s").succeeds();
     lab.skep("stack rm s").succeeds().prints_nothing().says("Nothing found in stack: s");
     assert_eq!(lab.skep("stack ls").succeeds().text(), "NAME      SERVICES");
 
     only(&deploy(lab, EVERYTHING, "").succeeds(), "Creating ");
-    let made = specs(lab);
+    let mut made = specs(lab);
+    let constraints =
+        &mut made.get_mut("s_front").unwrap()["TaskTemplate"]["Placement"]["Constraints"];
+    assert_eq!(constraints.as_array_mut().unwrap().pop().unwrap(), PIN);
     let made_others = others(lab);
     for (name, spec) in &expected {
         assert_eq!(format!("{:#}", made[name]), format!("{spec:#}"));
