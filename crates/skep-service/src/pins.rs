@@ -257,7 +257,8 @@ impl VolumeGroup {
         self.list_obstacles(node, &[]).iter().any(|one| matches!(one, Obstacle::Constraint { .. }))
     }
 
-    /// Returns the node that can run all its services, and has the fewest pinned volumes and tasks. Prefers workers.
+    /// Returns the node that can run all its services, and has the fewest pinned volumes and tasks. Prefers workers. A node
+    /// on which a task with its volumes is starting comes first, because that task may write before the pin is set.
     pub fn choose_node<'n>(
         &self,
         nodes: impl IntoIterator<Item = &'n Node>,
@@ -270,7 +271,9 @@ impl VolumeGroup {
                 let own = tasks.iter().filter(|task| {
                     task.node_id == node.id && task.desired_state <= TaskState::Running
                 });
-                (pins, node.manager.is_some(), own.count(), &node.hostname)
+                let mut mounts = own.clone().flat_map(|task| task.spec.container_spec.mounts());
+                let is_starting = mounts.any(|mount| self.volumes.contains(mount.source));
+                (!is_starting, pins, node.manager.is_some(), own.count(), &node.hostname)
             },
         )
     }

@@ -104,7 +104,8 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     let expected_others = others(lab);
     assert_eq!(expected.len(), 3);
 
-    // skep only adds a pin to a stack that docker has deployed.
+    // skep only adds a pin to a stack that docker has deployed. The volume exists once the task has started.
+    lab.skep("service watch s_front").succeeds();
     let plan = deploy(lab, EVERYTHING, "--dry-run").succeeds();
     let changes = plan.lines().into_iter().map(str::trim).filter(|line| !line.starts_with("= "));
     let constraint = format!("+ TaskTemplate.Placement.Constraints: \"{PIN}\"");

@@ -75,3 +75,11 @@ fn a_new_node_satisfies_the_own_constraints_but_need_not_have_the_pin() {
     assert_eq!(group.choose_node(&nodes, &[]).unwrap().hostname, "c");
     assert!(group.choose_node(&nodes[..1], &[]).is_none());
 }
+
+#[test]
+fn a_new_volume_stays_where_its_task_is_starting() {
+    let group = group_volumes(&[service("db", 1, &["v"])], &BTreeSet::new()).remove(0);
+    let nodes = [node("a", None), node("b", None)];
+    assert_eq!(group.choose_node(&nodes, &[task("b", "running")]).unwrap().hostname, "b");
+    assert_eq!(group.choose_node(&nodes, &[task("b", "shutdown")]).unwrap().hostname, "a");
+}
