@@ -2,8 +2,12 @@
 //!
 //! Data is named by its *source*: the name of a volume, or an absolute path of the node.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
+use serde::{Deserialize, Serialize};
 use skep_api::{Mode, Mount, MountKind, NAMESPACE_LABEL, Service, ServiceSpec};
 
 use crate::{
@@ -89,13 +93,45 @@ pub fn classify_mount(spec: &ServiceSpec, mount: &Mount<'_>) -> Storage {
 
 /// Returns what an anonymous volume of a service is, also one that only its image declares.
 pub fn classify_anonymous(spec: &ServiceSpec, target: &str) -> Storage {
-    let path = Path::new(target);
-    let is_scratch = !is_single_server(spec)
-        || covers_path(spec, SCRATCH_LABEL, target)
-        || read_paths(spec, BUILT_LABEL).contains(target)
-        || SCRATCH_TREES.iter().any(|tree| path.starts_with(tree))
-        || SCRATCH_NAMES.iter().any(|name| path.ends_with(name));
-    if is_scratch { Storage::Scratch } else { Storage::Data }
+    AnonymousRules::read(spec).classify(target)
+}
+
+/// What a service says about its anonymous volumes. A worker, which cannot read services, gets these rules instead.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AnonymousRules {
+    is_single_server: bool,
+    scratch: Vec<PathBuf>,
+    built: Vec<PathBuf>,
+    excluded: Vec<PathBuf>,
+}
+
+impl AnonymousRules {
+    /// Reads the mode and the labels of a service.
+    pub fn read(spec: &ServiceSpec) -> Self {
+        let read = |label| read_paths(spec, label).into_iter().map(PathBuf::from).collect();
+        Self {
+            is_single_server: is_single_server(spec),
+            scratch: read(SCRATCH_LABEL),
+            built: read(BUILT_LABEL),
+            excluded: read(EXCLUDE_LABEL),
+        }
+    }
+
+    fn classify(&self, target: &str) -> Storage {
+        let path = Path::new(target);
+        let is_scratch = !self.is_single_server
+            || self.scratch.iter().any(|tree| path.starts_with(tree))
+            || self.built.iter().any(|built| path == built)
+            || SCRATCH_TREES.iter().any(|tree| path.starts_with(tree))
+            || SCRATCH_NAMES.iter().any(|name| path.ends_with(name));
+        if is_scratch { Storage::Scratch } else { Storage::Data }
+    }
+
+    /// Returns whether backups save the anonymous volume at a path in the container.
+    pub fn is_saved(&self, target: &str) -> bool {
+        self.classify(target) == Storage::Data
+            && !self.excluded.iter().any(|tree| Path::new(target).starts_with(tree))
+    }
 }
 
 /// Returns what a named volume is, from its driver and its option `device`.

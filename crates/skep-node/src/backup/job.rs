@@ -20,7 +20,11 @@ use super::{
     restic::{Restic, Target},
     retention::{Policy, select_unused},
 };
-use crate::{TASK_PROGRAM, schedule::HOLD_LABEL, storage::list_unsaved};
+use crate::{
+    TASK_PROGRAM,
+    schedule::HOLD_LABEL,
+    storage::{AnonymousRules, list_unsaved},
+};
 
 /// The variables of the job's service.
 #[derive(Debug)]
@@ -244,6 +248,10 @@ impl Run<'_> {
             uses: completeness::list_uses(services),
             added: completeness::list_added(services),
             excluded: list_unsaved(services),
+            anonymous: services
+                .iter()
+                .map(|one| (one.spec.name.clone(), AnonymousRules::read(&one.spec)))
+                .collect(),
             pinned: BTreeSet::new(),
             skipped_dumps: unrestarted.map(|one| one.spec.name.clone()).collect(),
             images: completeness::list_images(services).into_keys().map(String::from).collect(),

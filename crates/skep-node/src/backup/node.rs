@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     BINDS_DIRECTORY,
-    storage::{Storage, classify_volume, is_path, is_system_path},
+    storage::{AnonymousRules, Storage, classify_volume, is_path, is_system_path},
 };
 
 /// The variable of a node's task that has its [`Order`].
@@ -47,6 +47,8 @@ pub struct Order {
     pub(super) added: BTreeSet<String>,
     /// The sources that the user keeps out of the backups.
     pub(super) excluded: BTreeSet<String>,
+    /// The rules for anonymous volumes, by the name of their service.
+    pub(super) anonymous: BTreeMap<String, AnonymousRules>,
     /// The sources that are pinned to this node.
     pub(super) pinned: BTreeSet<String>,
     /// The services whose volumes are copied, or whose dump another node has saved.
@@ -110,6 +112,7 @@ impl Node<'_> {
         let Self { host, restic, order, .. } = *self;
         let mut containers: Vec<Container> = host.get("/containers/json").await?;
         containers.retain(|one| !is_exempt(&one.labels));
+        forget_scratch(&mut containers, &order.anonymous);
         let listed: Value = host.get("/volumes").await?;
         let listed = listed["Volumes"].as_array().map_or(&[][..], Vec::as_slice);
         let (mut volumes, mut omitted) =
@@ -211,6 +214,16 @@ async fn stop_leftovers(host: &Host) -> Result<()> {
     Ok(())
 }
 
+/// Removes the mounts of the anonymous volumes that backups leave out, so that no task pauses for them either.
+fn forget_scratch(containers: &mut [Container], rules: &BTreeMap<String, AnonymousRules>) {
+    for container in containers {
+        let Some(own) = container.service().and_then(|name| rules.get(name)) else { continue };
+        container.mounts.retain(|mount| {
+            !is_anonymous(mount.name_or_path()) || own.is_saved(&mount.destination)
+        });
+    }
+}
+
 /// Returns the labels of each volume and directory with data of this node, and the data that is left out, with the reason.
 fn select_volumes(
     listed: &[Value],
@@ -310,6 +323,29 @@ mod tests {
         let saved = ["/srv/bü cher", "/srv/idle", &used, "added", "data", "used.old"];
         assert_eq!(Vec::from_iter(volumes.keys()), saved);
         assert_eq!(Vec::from_iter(omitted.keys()), ["/running", "disk", "nfs", "plugin"]);
+    }
+
+    #[test]
+    fn an_anonymous_volume_is_only_saved_if_it_is_data() {
+        let volume = "a".repeat(64);
+        let listed = [json!({"Name": volume, "Driver": "local"})];
+        for (service, replicas, target, is_saved) in [
+            ("web", 1, "/data", true),
+            ("web", 2, "/data", false),
+            ("web", 1, "/tmp", false),
+            ("web", 1, "/work/files", false),
+            ("web", 1, "/videos", false),
+            ("newer", 1, "/tmp", true),
+        ] {
+            let labels = json!({"skep.data.scratch": "/work", "skep.backup.exclude": "/videos"});
+            let spec = json!({"Mode": {"Replicated": {"Replicas": replicas}}, "Labels": labels});
+            let rules = AnonymousRules::read(&serde_json::from_value(spec).unwrap());
+            let mut tasks = [describe_task(service, &[&volume], false)];
+            tasks[0].mounts[0].destination = target.into();
+            forget_scratch(&mut tasks, &[("web".into(), rules)].into());
+            let (volumes, _) = select_volumes(&listed, &tasks, &BTreeSet::new(), &BTreeSet::new());
+            assert_eq!(volumes.contains_key(&volume), is_saved, "{service} {replicas} {target}");
+        }
     }
 
     #[test]

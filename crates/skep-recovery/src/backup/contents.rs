@@ -12,7 +12,7 @@ use skep_access::{
 use skep_context::Context;
 use skep_data::volumes::{BUFFER, Data, DataKind, Depth, Inventory, SharedVolumes, is_anonymous};
 pub(crate) use skep_node::backup::CACHE_VOLUME;
-use skep_node::storage::{Storage, classify_anonymous, list_unsaved};
+use skep_node::storage::{AnonymousRules, list_unsaved};
 use skep_service::api::Container;
 use tokio::{
     io::{AsyncReadExt as _, DuplexStream, duplex},
@@ -180,7 +180,7 @@ fn select_volumes(
         }
         DataKind::Anonymous if !data.mounts.is_empty() => data.mounts.iter().any(|mount| {
             let mut owner = inventory.services.iter().filter(|one| one.spec.name == mount.service);
-            owner.any(|one| classify_anonymous(&one.spec, &mount.target) == Storage::Data)
+            owner.any(|one| AnonymousRules::read(&one.spec).is_saved(&mount.target))
         }),
         _ => data.name != CACHE_VOLUME && !excluded.contains(&data.name),
     };
