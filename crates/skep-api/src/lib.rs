@@ -35,7 +35,7 @@ mod word;
 
 pub use container::{Container, ContainerPort, MountPoint};
 pub use id::{Id, Version};
-pub use mount::{Mount, MountKind};
+pub use mount::{Mount, MountKind, clean_path};
 pub use node::{
     Availability, ManagerStatus, Node, NodeId, NodeRole, NodeState, Platform, Reachability,
 };

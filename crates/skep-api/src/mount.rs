@@ -1,5 +1,8 @@
 //! The mounts in the specification of a service or a container.
 
+use std::path::{Component, Path, PathBuf};
+
+use serde::{Deserialize as _, Deserializer};
 use serde_json::{Map, Value};
 
 use crate::word::words;
@@ -19,7 +22,7 @@ words! {
 #[non_exhaustive]
 pub struct Mount<'a> {
     pub kind: MountKind,
-    /// The volume's name, or the path on the node without slashes at its end. An anonymous volume has none.
+    /// The volume's name, or the path on the node. An anonymous volume has none.
     pub source: &'a str,
     /// The path in the container.
     pub target: &'a str,
@@ -36,12 +39,10 @@ impl<'a> Mount<'a> {
     /// Reads one item of `Mounts`.
     pub fn read(mount: &'a Value) -> Self {
         let text = |key| mount[key].as_str().unwrap_or_default();
-        let source = text("Source");
-        let trimmed = source.trim_end_matches('/');
         let driver = &mount["VolumeOptions"]["DriverConfig"];
         Self {
             kind: text("Type").into(),
-            source: if trimmed.is_empty() { source } else { trimmed },
+            source: text("Source"),
             target: text("Target"),
             is_writable: mount["ReadOnly"] != true,
             driver: driver["Name"].as_str().filter(|name| !matches!(*name, "" | "local")),
@@ -74,5 +75,59 @@ impl<'a> Mount<'a> {
     /// storage.
     pub fn is_local(&self) -> bool {
         self.driver.is_none() && self.driver_options.is_none()
+    }
+}
+
+/// Reads the fields of a `ContainerSpec`, and spells the paths of its mounts as an engine reports them for the containers.
+/// `${DIRECTORY}/uploads` in a Compose file easily has two slashes.
+pub(crate) fn with_clean_paths<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Map<String, Value>, D::Error> {
+    let mut fields = Map::deserialize(deserializer)?;
+    for mount in fields.get_mut("Mounts").and_then(Value::as_array_mut).into_iter().flatten() {
+        for key in ["Source", "Target"] {
+            if let Some(Value::String(path)) = mount.get_mut(key)
+                && path.starts_with('/')
+            {
+                *path = clean_path(path);
+            }
+        }
+    }
+    Ok(fields)
+}
+
+/// Returns an absolute path without `.`, `..`, double slashes and a slash at its end.
+pub fn clean_path(path: &str) -> String {
+    let mut clean = PathBuf::new();
+    for component in Path::new(path).components() {
+        match component {
+            Component::ParentDir => drop(clean.pop()),
+            other => clean.push(other),
+        }
+    }
+    clean.display().to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::ContainerSpec;
+
+    #[test]
+    fn a_path_has_one_spelling() {
+        for (written, clean) in [
+            ("/srv/bü cher", "/srv/bü cher"),
+            ("/srv/x/", "/srv/x"),
+            ("//srv//x", "/srv/x"),
+            ("/srv/./app/../x", "/srv/x"),
+            ("/..", "/"),
+            ("shop_db..data", "shop_db..data"),
+        ] {
+            let spec = json!({"Mounts": [{"Source": written, "Target": written}]});
+            let spec: ContainerSpec = serde_json::from_value(spec).unwrap();
+            let mount = spec.mounts().next().unwrap();
+            assert_eq!([mount.source, mount.target], [clean; 2]);
+        }
     }
 }

@@ -145,8 +145,8 @@ pub struct RestartPolicy {
 pub struct ContainerSpec {
     /// `nginx:1.26@sha256:…`
     pub image: String,
-    /// All other fields.
-    #[serde(flatten)]
+    /// All other fields. The paths of the mounts are [clean](crate::clean_path).
+    #[serde(flatten, deserialize_with = "crate::mount::with_clean_paths")]
     pub rest: serde_json::Map<String, Value>,
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::{
-    api::{Mount, MountKind, ServiceSpec, raw_spec},
+    api::{Mount, MountKind, ServiceSpec, clean_path, raw_spec},
     change::{QUICK_LABEL, diff_specs},
     pins::{add_constraint, remove_constraint},
     storage::{SEPARATOR, Storage, classify_anonymous, encode_source},
@@ -17,7 +17,7 @@ use crate::{
 
 /// Returns the name of the kept volume of a service at a path in its containers.
 pub fn name_volume(service: &str, target: &str) -> String {
-    let path = encode_source(&format!("/{}", target.trim_matches('/')));
+    let path = encode_source(&clean_path(&format!("/{target}")));
     format!("{service}.{}", &path[1..])
 }
 
@@ -29,27 +29,22 @@ fn is_anonymous(mount: &Mount<'_>) -> bool {
     mount.kind == MountKind::Volume && mount.source.is_empty() && mount.is_writable
 }
 
-/// Returns a path as a container reports it, without a slash at its end.
-pub fn trim_path(path: &str) -> &str {
-    path.trim_end_matches('/')
-}
-
 /// Returns the paths at which a service has kept volumes.
 pub fn list_kept(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let mounts = spec.task_template.container_spec.mounts();
-    mounts.filter(|mount| is_kept(&spec.name, mount)).map(|mount| trim_path(mount.target))
+    mounts.filter(|mount| is_kept(&spec.name, mount)).map(|mount| mount.target)
 }
 
 /// Returns the paths of the anonymous volumes that a service itself asks for.
 pub fn list_anonymous(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let mounts = spec.task_template.container_spec.mounts();
-    mounts.filter(is_anonymous).map(|mount| trim_path(mount.target))
+    mounts.filter(is_anonymous).map(|mount| mount.target)
 }
 
 /// Returns whether a service mounts something at a path that is neither an anonymous nor a kept volume.
 pub fn has_other_mount(spec: &ServiceSpec, target: &str) -> bool {
     let mounts = spec.task_template.container_spec.mounts();
-    let mut there = mounts.filter(|mount| trim_path(mount.target) == target);
+    let mut there = mounts.filter(|mount| mount.target == target);
     there.any(|mount| !is_anonymous(&mount) && !is_kept(&spec.name, &mount))
 }
 
@@ -124,7 +119,7 @@ impl DataEdit {
 fn mount_kept_volumes(spec: &mut Value, service: &str, targets: &BTreeSet<String>) {
     let container = &mut spec["TaskTemplate"]["ContainerSpec"];
     let mut mounts = container["Mounts"].as_array().cloned().unwrap_or_default();
-    let has_target = |mount: &Value, target: &str| trim_path(Mount::read(mount).target) == target;
+    let has_target = |mount: &Value, target: &str| clean_path(Mount::read(mount).target) == target;
     let mut is_changed = false;
     for target in targets {
         let name = name_volume(service, target);

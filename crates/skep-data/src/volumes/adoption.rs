@@ -18,7 +18,7 @@ use skep_context::{Context, scaled};
 use skep_model::Events;
 use skep_service::{
     api::{Service, Volume},
-    kept::{DataEdit, list_kept, name_volume, needs_name, trim_path},
+    kept::{DataEdit, list_kept, name_volume, needs_name},
     pins::{HERE, declines_pins, format_label},
 };
 use skep_swarm::Node;
@@ -46,7 +46,7 @@ impl Inventory {
         let mut found = Vec::new();
         for (node, data) in anonymous {
             let own = data.mounts.iter().filter(|mount| mount.service == spec.name);
-            let targets = own.map(|mount| trim_path(&mount.target));
+            let targets = own.map(|mount| mount.target.as_str());
             let unnamed = targets.filter(|target| {
                 needs_name(spec, target) && list_kept(spec).all(|kept| kept != *target)
             });

@@ -11,7 +11,7 @@ use skep_data::volumes::Adoption;
 use skep_service::{
     Kind,
     api::{Mode, MountKind, Service, ServiceSpec},
-    kept::{DataEdit, list_anonymous, list_kept, needs_name, read_spec, trim_path, write_paths},
+    kept::{DataEdit, list_anonymous, list_kept, needs_name, read_spec, write_paths},
     pins::{declines_pins, is_pinned, list_sources},
     spec::image::{is_named, with_tag},
     stack::{Action, Plan, Project, StackService, TaskEffect},
@@ -125,8 +125,7 @@ impl Deployment {
             let mut mounts = spec.task_template.container_spec.mounts();
             mounts.any(|one| one.kind == MountKind::Bind && Path::new(path).starts_with(one.target))
         };
-        let declared =
-            image.volumes.iter().map(|path| trim_path(path)).chain(list_anonymous(&spec));
+        let declared = image.volumes.iter().map(String::as_str).chain(list_anonymous(&spec));
         let candidates = declared.filter(|path| needs_name(&spec, path));
         let built = candidates.filter(|path| {
             build.supplies_directory(path)
@@ -171,7 +170,7 @@ impl Deployment {
             }
         };
         renewal.lacks_image = declared.is_none() && running.is_none() && self.restoration.is_none();
-        paths.extend(declared.iter().flatten().map(|path| trim_path(path).into()));
+        paths.extend(declared.into_iter().flatten());
         paths.extend(list_anonymous(&spec).map(String::from));
         paths.retain(|path| needs_name(&spec, path) && list_kept(&spec).all(|kept| kept != path));
         renewal.unnamed = paths;

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde_json::Value;
 use skep_engine::{ApiVersion, Engine, EngineError, image::Content};
+use skep_service::api::clean_path;
 use tokio_util::sync::CancellationToken;
 
 use crate::digests::short_digest;
@@ -84,7 +85,7 @@ impl FoundImage {
                 found["Config"]["Volumes"]
                     .as_object()
                     .into_iter()
-                    .flat_map(|all| all.keys().cloned()),
+                    .flat_map(|all| all.keys().map(|path| clean_path(path))),
             ),
             is_published,
             named,

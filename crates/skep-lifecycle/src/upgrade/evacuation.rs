@@ -9,7 +9,7 @@ use skep_service::{
     Services,
     api::{Id, Mode, RestartCondition, Service, Task, TaskState},
     health::Trouble,
-    kept::{needs_name, trim_path},
+    kept::needs_name,
     pins::{declines_pins, has_local_data, has_pin, is_held},
     schedule::is_any_job,
     storage::list_data,
@@ -53,7 +53,7 @@ impl Evacuation {
         tasks.retain(|task| !task.status.state.is_over());
         let is_data = |mount: &TaskMount| {
             let mut owner = services.iter().filter(|one| one.spec.name == mount.service);
-            owner.any(|one| needs_name(&one.spec, trim_path(&mount.target)))
+            owner.any(|one| needs_name(&one.spec, &mount.target))
         };
         let anonymous = data
             .iter()
