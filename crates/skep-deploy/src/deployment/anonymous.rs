@@ -16,7 +16,8 @@ use skep_service::{
     spec::image::{is_named, with_tag},
     stack::{Action, Plan, Project, StackService, TaskEffect},
     storage::{
-        BUILT_LABEL, Storage, UNPINNED_LABEL, classify_anonymous, is_single_server, read_paths,
+        BUILT_LABEL, EXCLUDE_LABEL, SCRATCH_LABEL, Storage, UNPINNED_LABEL, classify_anonymous,
+        is_single_server, read_paths,
     },
 };
 use tokio_util::sync::CancellationToken;
@@ -159,22 +160,69 @@ impl Deployment {
             adoption.volumes.retain(|path, _| classify_anonymous(&spec, path) == Storage::Data);
         }
         renewal.adoption.take_if(|adoption| adoption.volumes.is_empty());
-        let running = known.map(|known| known.spec.task_template.container_spec.image.as_str());
-        let running = running.filter(|image| is_named(image, &wanted.image));
-        let declared = match find_choice(choices, &wanted.name) {
-            Some(ImageChoice { image: Some(image), .. }) => Some(image.volumes.clone()),
-            _ if self.find_build(wanted).is_some() => Some(Vec::new()),
-            _ => {
-                find_declared_volumes(running.unwrap_or(&with_tag(&wanted.image)), current, cancel)
-                    .await?
-            }
-        };
-        renewal.lacks_image = declared.is_none() && running.is_none() && self.restoration.is_none();
+        let declared = self.find_image_volumes(wanted, current, choices, cancel).await?;
+        renewal.lacks_image = declared.is_none()
+            && self.find_build(wanted).is_none()
+            && find_running_image(wanted, current).is_none()
+            && self.restoration.is_none();
         paths.extend(declared.into_iter().flatten());
         paths.extend(list_anonymous(&spec).map(String::from));
         paths.retain(|path| needs_name(&spec, path) && list_kept(&spec).all(|kept| kept != path));
         renewal.unnamed = paths;
         Ok(renewal)
+    }
+
+    /// Returns the volumes that the image of a service declares, or `None` until that image is built or pulled.
+    async fn find_image_volumes(
+        &self,
+        wanted: &StackService,
+        current: &Current<'_>,
+        choices: &[ImageChoice],
+        cancel: &CancellationToken,
+    ) -> Result<Option<Vec<String>>, ClusterError> {
+        if let Some(ImageChoice { image: Some(image), .. }) = find_choice(choices, &wanted.name) {
+            return Ok(Some(image.volumes.clone()));
+        }
+        if self.find_build(wanted).is_some() {
+            return Ok(None);
+        }
+        let tagged = with_tag(&wanted.image);
+        let image = find_running_image(wanted, current).unwrap_or(&tagged);
+        let each =
+            current.access.reached.iter().map(|node| FoundImage::find(&node.engine, image, cancel));
+        let found = try_join_all(Vec::from_iter(each)).await?;
+        Ok(found.into_iter().flatten().next().map(|image| image.volumes))
+    }
+
+    /// Returns a warning for each path that the user calls scratch or excludes, and that covers no mount.
+    pub(super) async fn check_listed_paths(
+        &self,
+        project: &Project,
+        current: &Current<'_>,
+        choices: &[ImageChoice],
+        cancel: &CancellationToken,
+    ) -> Result<Vec<String>, ClusterError> {
+        let mut warnings = Vec::new();
+        for wanted in &project.services {
+            let spec = read_spec(&wanted.spec);
+            let mut listed = &read_paths(&spec, SCRATCH_LABEL) | &read_paths(&spec, EXCLUDE_LABEL);
+            for mount in spec.task_template.container_spec.mounts() {
+                listed.retain(|path| !Path::new(mount.target).starts_with(path));
+            }
+            if !listed.is_empty()
+                && let Some(declared) =
+                    self.find_image_volumes(wanted, current, choices, cancel).await?
+            {
+                listed.retain(|path| !declared.iter().any(|one| Path::new(one).starts_with(path)));
+                warnings.extend(listed.iter().map(|path| {
+                    format!(
+                        "{} has no mount at or below {path}, so listing that path has no effect",
+                        spec.name
+                    )
+                }));
+            }
+        }
+        Ok(warnings)
     }
 
     /// Returns the services whose tasks a plan replaces or stops, and whose data then needs a name or a pin.
@@ -228,16 +276,10 @@ impl Deployment {
     }
 }
 
-/// Returns `None` if no node has the image.
-async fn find_declared_volumes(
-    image: &str,
-    current: &Current<'_>,
-    cancel: &CancellationToken,
-) -> Result<Option<Vec<String>>, ClusterError> {
-    let each =
-        current.access.reached.iter().map(|node| FoundImage::find(&node.engine, image, cancel));
-    let found = try_join_all(Vec::from_iter(each)).await?;
-    Ok(found.into_iter().flatten().next().map(|image| image.volumes))
+/// Returns the image of a running service with its digest, unless the files name another image.
+fn find_running_image<'c>(wanted: &StackService, current: &'c Current<'_>) -> Option<&'c str> {
+    let image = &current.find_service(&wanted.name)?.spec.task_template.container_spec.image;
+    is_named(image, &wanted.image).then_some(image)
 }
 
 /// Adds the reasons to `needs` for which the present files of a service would not reach its next task.

@@ -58,6 +58,8 @@ impl Deployment {
         let mut warnings =
             Box::pin(self.plan_pins(project, current, renewed, needs, cancel)).await?;
         warnings.extend(Box::pin(self.add_directories(project, current, needs, cancel)).await?);
+        warnings
+            .extend(Box::pin(self.check_listed_paths(project, current, choices, cancel)).await?);
         Ok(warnings)
     }
 
