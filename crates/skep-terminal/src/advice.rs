@@ -333,9 +333,9 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
             (": ", format!("remove it with `skep node rm --force {node}`"))
         }
         Advice::ShowTasks => ("; ", "`skep service ps` shows the reason".to_owned()),
-        Advice::KeepVolumes(service) => ("; ", format!("keep it with `skep service restart {service}`, or list the path under x-skep-scratch")),
+        Advice::KeepVolumes(service) => ("; ", format!("keep it with `skep service restart {service}`, or call it scratch (volumes.md#mark-a-path-as-scratch)")),
         Advice::ChooseCopy { label, node, service } => ("; ", format!("choose a node's copy with `skep node update --label-add {label} {node}`, and run `skep service restart {service}`")),
-        Advice::SaveDirectories { label, service } => ("; ", format!("add it with `skep service update --label-add {label} {service}`, or list its mount under exclude in x-skep-backup")),
+        Advice::SaveDirectories { label, service } => ("; ", format!("add it with `skep service update --label-add {label} {service}`, or exclude it (volumes.md#mark-a-path-as-scratch)")),
         Advice::RestoreDirectory(path) => ("; ", format!("mount its disk, or run `skep backup restore --volume {path}`")),
         Advice::RemoveService(name) => {
             ("; ", format!("remove it first: `skep service rm {name}`"))

@@ -144,7 +144,7 @@ fn what_is_refused(lab: &Lab) {
     );
     lab.skep("service update -d --label-add a=b front").succeeds();
     let back = lab.skep("service update -d --rollback front").succeeds();
-    back.says("rolling back service front: Labels.a: \"b\" → none");
+    back.says("planning the rollback of service front: Labels.a: \"b\" → none");
     // The name of a service in place of a machine's leads to the command for services.
     lab.skep("logs front").exits(1).says("front is a service").says("`skep service logs front`");
     lab.skep("ssh front").exits(1).says("front is a service").says("`skep service exec front`");

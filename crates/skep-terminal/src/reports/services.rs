@@ -270,7 +270,7 @@ pub async fn show_rollback(session: Session<'_>, services: &Services, service: &
         let change =
             |one: &Change| format!("{}: {} → {}", one.field, side(&one.old), side(&one.new));
         let changes: Vec<_> = changes.iter().map(change).collect();
-        let text = format!("rolling back service {name}: {}", changes.join("; "));
+        let text = format!("planning the rollback of service {name}: {}", changes.join("; "));
         session.events.step("", text).done();
         if !previous.changes_tasks() {
             let text = format!("service {name}: the previous version has the same tasks");

@@ -73,10 +73,14 @@ pub(super) fn judge_unkept(
         let deleted = inventory.list_deleted(service).into_iter();
         for (source, node) in deleted.filter(|_| !is_restoring && !is_stopped(&service.spec)) {
             if directories.contains(&source) {
+                let fix = match added.contains(&source.as_str()) && has_backups {
+                    true => Advice::RestoreDirectory(quote(&source).to_string()),
+                    false => "mount its disk, or copy its files back".into(),
+                };
                 readings.push(report_problem(
                     node.called(),
                     format!("{} of {name} was deleted", describe_source(&source)),
-                    Advice::RestoreDirectory(quote(&source).to_string()),
+                    fix,
                 ));
             }
         }
