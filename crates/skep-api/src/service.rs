@@ -111,6 +111,11 @@ impl Mode {
         }
     }
 
+    /// Whether each node gets one task.
+    pub fn is_global(&self) -> bool {
+        matches!(self, Mode::Global {} | Mode::GlobalJob {})
+    }
+
     /// Whether tasks run to completion.
     pub fn is_job(&self) -> bool {
         matches!(self, Mode::ReplicatedJob { .. } | Mode::GlobalJob {})

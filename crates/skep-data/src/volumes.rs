@@ -25,7 +25,7 @@ use skep_engine::{Engine, EngineError, filters_json};
 use skep_model::MachineName;
 use skep_service::{
     api::{self, Container, Id},
-    pins::format_label,
+    pins::format_pin,
     storage::is_path,
 };
 use skep_swarm::{NodeId, NodeUpdate, Swarm};
@@ -197,7 +197,7 @@ pub async fn label_node(
     value: Option<&str>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let labels = volumes.iter().map(|volume| format_label(volume));
+    let labels = volumes.iter().map(|volume| format_pin(volume));
     let mut update = NodeUpdate::default();
     match value {
         Some(value) => update.label_add = labels.map(|label| (label, value.to_owned())).collect(),

@@ -40,7 +40,7 @@ use skep_data::{
 use skep_deploy::backups::{Report, Restic, Selector};
 use skep_model::{EngineVersion, MachineName};
 use skep_service::{
-    pins::{MOVING, format_label},
+    pins::{MOVING, format_pin},
     routes::is_entrance_volume,
     writers::describe_source,
 };
@@ -221,7 +221,7 @@ impl Backup {
         for node in &self.manifest.nodes {
             let Some(labels) = nodes.get_mut(&node.id) else { continue };
             for volume in self.list_dumped(&node.name) {
-                labels.entry(format_label(&volume)).and_modify(|value| *value = MOVING.into());
+                labels.entry(format_pin(&volume)).and_modify(|value| *value = MOVING.into());
             }
         }
         Ok(state.set_labels(&nodes)?)

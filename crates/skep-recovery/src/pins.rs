@@ -13,7 +13,7 @@ use skep_engine::EngineError;
 use skep_model::MachineName;
 use skep_service::{
     api::Volume,
-    pins::{HERE, MOVING, format_label, group_volumes, read_label},
+    pins::{HERE, MOVING, format_pin, group_volumes, read_pin},
     routes::is_entrance_volume,
     storage::is_path,
 };
@@ -75,7 +75,7 @@ pub(crate) fn list_pins(labels: &NodeLabels) -> BTreeMap<String, &NodeId> {
     for wanted in [MOVING, HERE] {
         for (node, labels) in labels {
             let own = labels.iter().filter(|(_, value)| *value == wanted);
-            let volumes = own.filter_map(|(key, _)| read_label(key));
+            let volumes = own.filter_map(|(key, _)| read_pin(key));
             pins.extend(volumes.map(|volume| (volume, node)));
         }
     }
@@ -141,7 +141,7 @@ pub(super) fn compare_pins(
                 };
                 match labels.keys().find(is_its_node) {
                     Some(id) => {
-                        found.edit(labels, id).insert(format_label(volume), HERE.into());
+                        found.edit(labels, id).insert(format_pin(volume), HERE.into());
                     }
                     None => found.after_joining.push((holder.clone(), volume.into())),
                 }
@@ -167,7 +167,7 @@ impl Corrections {
     }
 
     fn remove_pin(&mut self, labels: &NodeLabels, volume: &str) {
-        let label = format_label(volume);
+        let label = format_pin(volume);
         for (node, _) in labels.iter().filter(|(_, own)| own.contains_key(&label)) {
             self.edit(labels, node).remove(&label);
         }
@@ -201,7 +201,7 @@ mod tests {
     /// state. Returns where the pin is afterwards, and what the user is told.
     fn compare(value: &str, sizes: [i64; 3]) -> (String, String) {
         let names = ["a", "b", "c"].map(|name| name.parse::<MachineName>().unwrap());
-        let own = [(format_label("db"), value.to_owned()), ("zone".into(), "1".into())];
+        let own = [(format_pin("db"), value.to_owned()), ("zone".into(), "1".into())];
         let mut labels = NodeLabels::from([(NodeId::new("a"), own.into())]);
         labels.insert(NodeId::new("b"), BTreeMap::new());
         let successors = names.iter().map(|name| (NodeId::new(name.as_str()), Some(name.clone())));
@@ -214,7 +214,7 @@ mod tests {
         let found = compare_pins(&labels, &successors.collect(), &disks, &BTreeSet::new());
         labels.extend(found.labels);
         assert_eq!(labels[&NodeId::new("a")]["zone"], "1");
-        let pinned = labels.iter().filter(|(_, own)| own.contains_key(&format_label("db")));
+        let pinned = labels.iter().filter(|(_, own)| own.contains_key(&format_pin("db")));
         let later = found.after_joining.iter().map(|(machine, _)| machine.as_str());
         let told = found.changes.into_iter().chain(found.doubts).map(|(text, _)| text);
         (pinned.map(|(id, _)| id.as_str()).chain(later).collect(), told.collect())

@@ -279,7 +279,7 @@ impl Services {
         if let Some(task) = most_informative_task(&tasks, is_new) {
             return self.describe(service, task, nodes, cancel).await.map(Some);
         }
-        let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
+        let is_global = service.spec.mode.is_global();
         Ok(is_global.then(|| Cause::without_a_task(service, evaluate_nodes(service, nodes, &[]))))
     }
 

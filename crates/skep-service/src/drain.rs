@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     Services,
-    api::{Availability, Id, Mode, Node, NodeState, Service, Task, TaskState},
+    api::{Availability, Id, Node, NodeState, Service, Task, TaskState},
     cause::{Cause, most_informative_task, task_name},
     converge::{OUTAGE_TIMEOUT, SHOWN, SilentNodes, WatchState, judge, may_pass},
     error::ServiceError,
@@ -118,7 +118,7 @@ pub(crate) fn plan_drain(
         .map(|&task| task.clone())
         .collect();
     let mut plan = DrainPlan::default();
-    for service in services.iter().filter(|service| !is_global(service)) {
+    for service in services.iter().filter(|service| !service.spec.mode.is_global()) {
         let own = |task: &&&Task| task.service_id == service.id;
         let leaving: Vec<&Task> = live
             .iter()
@@ -162,10 +162,6 @@ pub(crate) fn plan_drain(
     plan
 }
 
-fn is_global(service: &Service) -> bool {
-    matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {})
-}
-
 fn is_live(task: &Task) -> bool {
     task.desired_state <= TaskState::Running
         && (TaskState::Assigned..=TaskState::Running).contains(&task.status.state)
@@ -201,7 +197,7 @@ impl Services {
             });
         }
         // An incomplete drain: some tasks have no new node yet.
-        for service in all.iter().filter(|service| !is_global(service)) {
+        for service in all.iter().filter(|service| !service.spec.mode.is_global()) {
             let own: Vec<Task> =
                 tasks.iter().filter(|task| task.service_id == service.id).cloned().collect();
             let was_there = |new: &Task| {
@@ -306,7 +302,7 @@ impl Services {
             let picture = judge(service, &own, nodes);
             show.service(service, &own, nodes, before);
             let had = before.services.get(&service.id).copied().unwrap_or_default();
-            if is_global(service)
+            if service.spec.mode.is_global()
                 || service.spec.mode.is_job()
                 || picture.good >= picture.wanted.min(had)
             {
@@ -417,7 +413,7 @@ impl DrainProgress<'_> {
                 continue;
             }
             let new = own.iter().find(|task| {
-                !is_global(service)
+                !service.spec.mode.is_global()
                     && task.slot == old.slot
                     && task.id != old.id
                     && task.desired_state <= TaskState::Running
@@ -433,7 +429,7 @@ impl DrainProgress<'_> {
                 }
             }
             let (span, said) = self.lines.entry(old.id.clone()).or_insert_with(|| {
-                let name = if is_global(service) {
+                let name = if service.spec.mode.is_global() {
                     service.spec.name.clone()
                 } else {
                     task_name(service, old)
@@ -446,8 +442,8 @@ impl DrainProgress<'_> {
                 }
                 *said = detail;
             }
-            let arrived =
-                is_global(service) || new.is_some_and(|new| new.status.state == TaskState::Running);
+            let arrived = service.spec.mode.is_global()
+                || new.is_some_and(|new| new.status.state == TaskState::Running);
             if over
                 && arrived
                 && let Some(span) = span.take()

@@ -8,7 +8,7 @@ mod hold;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-pub use skep_node::storage::{format_pin as format_label, read_pin as read_label};
+pub use skep_node::storage::{format_pin, read_pin};
 use tokio_util::sync::CancellationToken;
 
 pub use self::hold::is_held;
@@ -34,13 +34,13 @@ pub const MOVING: &str = "moving";
 /// Returns the volumes that are pinned to the node with these labels, also those that are being moved.
 #[doc(hidden)]
 pub fn list_pinned_volumes(labels: &BTreeMap<String, String>) -> Vec<String> {
-    labels.keys().filter_map(|label| read_label(label)).collect()
+    labels.keys().filter_map(|label| read_pin(label)).collect()
 }
 
 /// Returns the constraint of the services that only run where a volume's data is.
 #[doc(hidden)]
 pub fn format_constraint(volume: &str) -> String {
-    format!("node.labels.{}=={HERE}", format_label(volume))
+    format!("node.labels.{}=={HERE}", format_pin(volume))
 }
 
 /// Whether a service only runs where a volume's data is.
@@ -127,8 +127,7 @@ pub struct VolumeGroup {
 /// Groups the data of services, without the sources that are `remote`. Global services are in no group. Nor are one-off
 /// commands, which a new pin could repeat, and replicas that decline pins, or whose volumes no service writes to.
 pub fn group_volumes(services: &[Service], remote: &BTreeSet<String>) -> Vec<VolumeGroup> {
-    let is_global = |one: &&Service| matches!(one.spec.mode, Mode::Global {} | Mode::GlobalJob {});
-    let placed = services.iter().filter(|one| !is_one_off(&one.spec) && !is_global(one));
+    let placed = services.iter().filter(|one| !is_one_off(&one.spec) && !one.spec.mode.is_global());
     let data = placed.clone().flat_map(|one| list_data(&one.spec));
     let written = BTreeSet::from_iter(data.filter(|one| one.is_writable).map(|one| one.source));
     let mut groups: Vec<VolumeGroup> = Vec::new();
@@ -168,7 +167,7 @@ impl VolumeGroup {
     /// Returns whether its data has no pin on any of `nodes`, and the user wants none.
     pub fn stays_unpinned(&self, nodes: &[Node]) -> bool {
         let is_labeled = |volume: &String| {
-            nodes.iter().any(|node| node.labels.contains_key(&format_label(volume)))
+            nodes.iter().any(|node| node.labels.contains_key(&format_pin(volume)))
         };
         self.services.iter().all(|one| declines_pins(&one.spec))
             && !self.volumes.iter().any(is_labeled)
@@ -189,7 +188,7 @@ impl VolumeGroup {
     ) -> Vec<&'n Node> {
         let mut found = BTreeSet::new();
         for volume in &self.volumes {
-            let label = format_label(volume);
+            let label = format_pin(volume);
             let labeled = |value| {
                 nodes
                     .iter()

@@ -7,7 +7,7 @@ use skep_context::scaled;
 use skep_data::volumes::{Data, DataKind, Inventory, Safekeeping, WARNING_TIMEOUT, read_machines};
 use skep_model::MachineName;
 use skep_service::{
-    api::{Mode, Service},
+    api::Service,
     pins::{declines_pins, has_pin, list_pinned_volumes},
     stack::NAMESPACE_LABEL,
     storage::list_data,
@@ -118,8 +118,9 @@ fn runs_with(Service { spec, .. }: &Service, data: &Data) -> bool {
     let is_data = list_data(spec)
         .any(|mount| mount.source == data.name || mount.source.contains(".Task.Slot"));
     let is_used = data.mounts.iter().any(|mount| mount.service == spec.name);
-    let is_global = matches!(spec.mode, Mode::Global {} | Mode::GlobalJob {});
-    is_data && !is_global && (is_used || data.is_pinned && data.services.contains(&spec.name))
+    is_data
+        && !spec.mode.is_global()
+        && (is_used || data.is_pinned && data.services.contains(&spec.name))
 }
 
 fn can_run_elsewhere(service: &Service, data: &Data, inventory: &Inventory) -> bool {

@@ -9,7 +9,7 @@ use skep_lifecycle::machines::occupants::Occupants;
 use skep_model::{Check, MachineName};
 use skep_service::{
     api::PortProtocol,
-    pins::{format_label, list_local_volumes},
+    pins::{format_pin, list_local_volumes},
     writers::{describe_source, list_written},
 };
 use skep_spec::ClusterSpec;
@@ -61,7 +61,7 @@ pub(super) fn check_occupants(
 }
 
 fn check_volume(host: &str, stack: &str, volume: &str, nodes: &[Node]) -> Check {
-    match nodes.iter().find(|node| node.labels.contains_key(&format_label(volume))) {
+    match nodes.iter().find(|node| node.labels.contains_key(&format_pin(volume))) {
         Some(node) => Check::warn(
             host,
             format!(
@@ -147,7 +147,7 @@ volume unrelated"#,
             ]
         );
         assert!(check_occupants(&host, &Occupants::default(), &spec, &[]).is_empty());
-        let labels = BTreeMap::from([(format_label("shop_data"), skep_service::pins::HERE)]);
+        let labels = BTreeMap::from([(format_pin("shop_data"), skep_service::pins::HERE)]);
         let node =
             json!({"ID": "a", "Spec": {"Labels": labels}, "Description": {"Hostname": "web2"}});
         let checks =

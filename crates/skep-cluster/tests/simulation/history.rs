@@ -283,7 +283,7 @@ pub(crate) fn history(random: &mut Random) -> Vec<Event> {
         events.push(Command::Deploy { replicas: 2 + random.below(3) }.into());
     }
     for _ in 0..=random.below(5) {
-        events.push(Event { command: command(random), fault: fault(random) });
+        events.push(Event { command: command(random), fault: choose_fault(random) });
     }
     events
 }
@@ -300,7 +300,7 @@ pub(crate) fn history_with_data(random: &mut Random) -> Vec<Event> {
             0 | 1 => Some(Fault::Miss(random.below(120))),
             2 => Some(random.pick([Fault::Full(machine), Fault::Crash(machine)])),
             3 => Some(Fault::Kill(1 + random.below(120))),
-            _ => fault(random),
+            _ => choose_fault(random),
         };
         events.push(Event { command, fault });
     }
@@ -360,7 +360,7 @@ fn command(random: &mut Random) -> Command {
     }
 }
 
-pub(crate) fn fault(random: &mut Random) -> Option<Fault> {
+pub(crate) fn choose_fault(random: &mut Random) -> Option<Fault> {
     let most = if random.one_in(3) { 20 } else { 300 };
     Some(match random.below(14) {
         0..3 => Fault::Kill(1 + random.below(most)),

@@ -89,7 +89,8 @@ impl Ledger {
         let placement = &task.service["Spec"]["TaskTemplate"]["Placement"];
         let may_drift = self.may_drift && !placement.to_string().contains("skep.volume.");
         for mount in list_mounts(task) {
-            let (log, volume) = (volumes.open(&mount.source), mount.lasting_name.as_str());
+            let log = volumes.open(&mount.source);
+            let volume = mount.lasting_name.as_str();
             let newest = self.newest.get(volume);
             let is_current = newest.is_none_or(|newest| log.starts_with(&newest.log));
             if let Some(newest) = newest.filter(|one| !is_current && !one.may_be_left && !may_drift)

@@ -21,7 +21,7 @@ use skep_cluster::{
     volumes::VolumePlace,
 };
 use skep_machine::MachineId;
-use skep_service::pins::{HERE, format_constraint, format_label};
+use skep_service::pins::{HERE, format_constraint, format_pin};
 use skep_swarm::{NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
@@ -78,8 +78,7 @@ impl Site {
         let access = site.connect().await;
         for node in &access.reached {
             let volume = name_volume(&node.name);
-            let label_add =
-                [(format_label(&volume), HERE.into()), (node.name.clone(), "yes".into())];
+            let label_add = [(format_pin(&volume), HERE.into()), (node.name.clone(), "yes".into())];
             let update = NodeUpdate { label_add: label_add.into(), ..NodeUpdate::default() };
             Swarm::new(&access.manager).update(&node.id, &update, &site.cancel).await.unwrap();
             let spec = json!({

@@ -2,7 +2,7 @@
 
 use crate::{
     check_histories,
-    history::{Change, Command, DataCommand, Event, Fault, MountKind, SwarmCommand, fault},
+    history::{Change, Command, DataCommand, Event, Fault, MountKind, SwarmCommand, choose_fault},
     random::Random,
     run, variable,
 };
@@ -27,12 +27,12 @@ fn pick_commands(random: &mut Random, kind: MountKind, version: usize) -> Vec<Co
     }
 }
 
-fn generate(kind: MountKind, seed: u64) -> Vec<Event> {
+fn generate_history(kind: MountKind, seed: u64) -> Vec<Event> {
     let random = &mut Random::new(seed);
     let mut events = vec![CLUSTER.into(), Command::Data(DataCommand::DeployWith(kind, 0)).into()];
     for version in 1..=3 {
         for command in pick_commands(random, kind, version) {
-            events.push(Event { command, fault: fault(random) });
+            events.push(Event { command, fault: choose_fault(random) });
         }
     }
     events
@@ -42,7 +42,7 @@ fn generate(kind: MountKind, seed: u64) -> Vec<Event> {
 fn deployed_data_stays_with_its_service() {
     let seeds = 0..variable("SKEP_HISTORIES").unwrap_or(HISTORIES);
     check_histories(&Vec::from_iter(
-        seeds.zip(KINDS.into_iter().cycle()).map(|(seed, kind)| generate(kind, seed)),
+        seeds.zip(KINDS.into_iter().cycle()).map(|(seed, kind)| generate_history(kind, seed)),
     ));
 }
 

@@ -19,7 +19,7 @@ use skep_model::Events;
 use skep_service::{
     api::{Service, Volume},
     kept::{DataEdit, list_kept, name_volume, needs_name},
-    pins::{HERE, declines_pins, format_label},
+    pins::{HERE, declines_pins, format_pin},
 };
 use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
@@ -83,7 +83,7 @@ impl Inventory {
             let copies = Vec::from_iter(self.list_data().filter(|data| data.name == volume));
             let mut has_files = copies.is_empty()
                 && self.silent.iter().any(|node| {
-                    let label = format_label(&volume);
+                    let label = format_pin(&volume);
                     self.nodes
                         .iter()
                         .any(|one| one.id == node.id && one.labels.contains_key(&label))
@@ -161,7 +161,7 @@ impl Adoption {
         names.retain(|_| !declines_pins(&self.service.spec));
         // An earlier service of this name may have left its pins.
         for other in access.nodes.iter().filter(|other| other.id != self.node.id) {
-            if names.iter().any(|name| other.labels.contains_key(&format_label(name))) {
+            if names.iter().any(|name| other.labels.contains_key(&format_pin(name))) {
                 label_node(&access.manager, &other.id, &names, None, cancel).await?;
             }
         }

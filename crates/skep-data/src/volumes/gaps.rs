@@ -3,10 +3,8 @@
 use std::{collections::BTreeSet, fmt};
 
 use skep_service::{
-    api::{Id, Mode, Service},
-    pins::{
-        VolumeGroup, declines_pins, format_label, has_pin, is_pinned, list_sources, uses_volume,
-    },
+    api::{Id, Service},
+    pins::{VolumeGroup, declines_pins, format_pin, has_pin, is_pinned, list_sources, uses_volume},
     storage::list_data,
     writers::{describe_source, is_stopped},
 };
@@ -46,7 +44,7 @@ impl Inventory {
         for source in self.list_own_sources(service) {
             let holders = match groups.iter().find(|group| group.volumes.contains(&source)) {
                 Some(group) => group.locate(&self.nodes, &self.tasks, &copies),
-                None if is_global(service) => continue,
+                None if service.spec.mode.is_global() => continue,
                 None => {
                     let has_copy = |id| copies.get(&source).is_some_and(|ids| ids.contains(id));
                     self.nodes.iter().filter(|node| has_copy(&node.id)).collect()
@@ -64,7 +62,7 @@ impl Inventory {
                     describe_source(&source)
                 ),
                 remedy: "a placement constraint prevents that".into(),
-                is_loss: had_it && !is_global(service) && !declines_pins(spec),
+                is_loss: had_it && !service.spec.mode.is_global() && !declines_pins(spec),
             });
         }
         gaps
@@ -94,7 +92,7 @@ impl Inventory {
 
     /// Returns the node to which a source is pinned, if that node has answered, and does not have it.
     pub fn find_empty_pin(&self, source: &str) -> Option<&Node> {
-        let label = format_label(source);
+        let label = format_pin(source);
         let node = self.nodes.iter().find(|node| node.labels.contains_key(&label))?;
         let is_missing = match self.paths.contains_key(source) {
             true => self.find_missing_directory(source, &node.id).is_some(),
@@ -124,8 +122,4 @@ impl Inventory {
         let mut silent = self.silent.iter().filter(|node| node.is_unexpected());
         silent.find(|node| has_task(&node.id)).map(ToString::to_string)
     }
-}
-
-fn is_global(service: &Service) -> bool {
-    matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {})
 }

@@ -12,7 +12,7 @@ use skep_access::{
 use skep_context::scaled;
 use skep_service::{
     api::{Service, Task, TaskState, Volume},
-    pins::{VolumeGroup, declines_pins, format_label, group_volumes, is_pinned, uses_volume},
+    pins::{VolumeGroup, declines_pins, format_pin, group_volumes, is_pinned, uses_volume},
     storage::is_path,
 };
 use skep_swarm::{Node, NodeId};
@@ -134,7 +134,7 @@ impl Inventory {
     }
 
     pub(super) fn add_data(&mut self, id: &NodeId, mut data: Data) {
-        let label = format_label(&data.name);
+        let label = format_pin(&data.name);
         data.is_pinned =
             self.nodes.iter().any(|node| node.id == *id && node.labels.contains_key(&label));
         let users = self.services.iter().map(|service| &service.spec).filter(|spec| {

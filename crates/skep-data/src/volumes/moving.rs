@@ -14,7 +14,7 @@ use skep_access::{
 use skep_context::Context;
 use skep_service::{
     api::{Mode, Service, Task},
-    pins::{HERE, MOVING, VolumeGroup, format_label, uses_volume},
+    pins::{HERE, MOVING, VolumeGroup, format_pin, uses_volume},
     storage::is_path,
     writers::describe_source,
 };
@@ -41,7 +41,7 @@ fn has_label(node: &Node, group: &VolumeGroup, value: &str) -> bool {
     group
         .volumes
         .iter()
-        .any(|volume| node.labels.get(&format_label(volume)).is_some_and(|own| own == value))
+        .any(|volume| node.labels.get(&format_pin(volume)).is_some_and(|own| own == value))
 }
 
 /// Returns the moves of the volumes on the nodes `leaving`, or of one volume to one node.
@@ -130,7 +130,7 @@ pub async fn plan_moves(
         check_containers(&group, &agents, [source, target], cancel).await?;
         for node in nodes.iter_mut().filter(|node| node.id == target.id) {
             node.labels
-                .extend(group.volumes.iter().map(|volume| (format_label(volume), HERE.into())));
+                .extend(group.volumes.iter().map(|volume| (format_pin(volume), HERE.into())));
         }
         let from = source.name.clone();
         let to = target.name.clone();

@@ -7,7 +7,7 @@ use skep_context::{Context, scaled};
 use skep_model::MachineName;
 use skep_service::{
     api::Service,
-    pins::{HERE, VolumeGroup, format_label, is_pinned},
+    pins::{HERE, VolumeGroup, format_pin, is_pinned},
     writers::describe_sources,
 };
 use skep_swarm::Node;
@@ -81,7 +81,7 @@ impl Safekeeping {
         for (group, node) in &self.pins {
             let pin = async {
                 let mut lacking = group.volumes.clone();
-                lacking.retain(|volume| !node.labels.contains_key(&format_label(volume)));
+                lacking.retain(|volume| !node.labels.contains_key(&format_pin(volume)));
                 label_node(&access.manager, &node.id, &lacking, Some(HERE), context.cancel).await?;
                 Ok::<_, ClusterError>(access.services().pin_volumes(group, context.cancel).await?)
             };

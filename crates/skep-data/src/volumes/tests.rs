@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skep_access::connect::nodes::SilentNode;
 use skep_service::{
     api::{Container, Service, Task},
-    pins::{HERE, add_constraint, format_label},
+    pins::{HERE, add_constraint, format_pin},
     storage::{SCRATCH_LABEL, UNPINNED_LABEL},
 };
 use skep_swarm::Node;
@@ -32,7 +32,7 @@ fn bind(source: &str, is_written: bool) -> Value {
 }
 
 fn node(name: &str, pins: &[&str]) -> Node {
-    let labels: BTreeMap<_, _> = pins.iter().map(|pin| (format_label(pin), HERE)).collect();
+    let labels: BTreeMap<_, _> = pins.iter().map(|pin| (format_pin(pin), HERE)).collect();
     let spec = json!({"Role": "worker", "Availability": "active", "Labels": labels});
     let node = json!({"ID": name, "Spec": spec, "Description": {"Hostname": name}, "Status": {"State": "ready"}});
     serde_json::from_value(node).unwrap()

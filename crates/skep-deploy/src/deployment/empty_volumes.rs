@@ -7,7 +7,7 @@ use skep_data::volumes::Inventory;
 use skep_service::{
     api::{Service, ServiceSpec},
     kept::name_volume,
-    pins::{format_label, list_sources},
+    pins::{format_pin, list_sources},
     schedule::is_scheduled,
     stack::NAMESPACE_LABEL,
     storage::is_path,
@@ -28,7 +28,7 @@ fn starts_tasks(spec: &ServiceSpec) -> bool {
 
 /// Returns whether a node has a volume or a directory. A pin only counts on a node that has not answered.
 fn may_exist(source: &str, inventory: &Inventory) -> bool {
-    let label = format_label(source);
+    let label = format_pin(source);
     let mut pinned = inventory.nodes.iter().filter(|node| node.labels.contains_key(&label));
     inventory.has_data(source)
         || pinned.any(|node| inventory.silent.iter().any(|silent| silent.id == node.id))
@@ -135,7 +135,7 @@ impl Deployment {
         cancel: &CancellationToken,
     ) -> Result<bool, ClusterError> {
         let inventory = current.take_inventory(cancel).await?;
-        let label = format_label(volume);
+        let label = format_pin(volume);
         let is_missing = match inventory.nodes.iter().any(|node| node.labels.contains_key(&label)) {
             true => inventory.find_empty_pin(volume).is_some(),
             // The plan of the pins reports the data of a lost node.

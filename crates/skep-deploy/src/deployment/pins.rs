@@ -10,7 +10,7 @@ use skep_data::volumes::Inventory;
 use skep_service::{
     api::{Mode, Service, TaskState},
     pins::{
-        HERE, MOVING, VolumeGroup, add_constraint, format_label, group_volumes, is_pinned,
+        HERE, MOVING, VolumeGroup, add_constraint, format_pin, group_volumes, is_pinned,
         list_sources, uses_volume,
     },
     stack::Project,
@@ -78,7 +78,7 @@ impl Deployment {
         for (entrance, name) in &self.entrances {
             let volume = entrance.volume();
             let node = name.as_ref().and_then(|name| find_node(current.access, name));
-            if node.is_none_or(|node| !node.labels.contains_key(&format_label(&volume))) {
+            if node.is_none_or(|node| !node.labels.contains_key(&format_pin(&volume))) {
                 needs.pins.push(VolumePin::new([volume.clone()].into(), node.cloned(), true));
             }
             let service = project.services.iter_mut().find(|one| one.name == entrance.service());
@@ -127,7 +127,7 @@ impl Deployment {
 
 /// Gives `nodes` the labels that an earlier step of the plan is going to set.
 fn pin_in_advance(nodes: &mut [Node], id: &NodeId, sources: &BTreeSet<String>) {
-    for label in sources.iter().map(|source| format_label(source)) {
+    for label in sources.iter().map(|source| format_pin(source)) {
         for node in nodes.iter_mut() {
             match node.id == *id {
                 true => node.labels.insert(label.clone(), HERE.into()),
@@ -252,7 +252,7 @@ impl PinPlanner<'_> {
         if group.services.iter().any(may_move) {
             let names = Vec::from_iter(holders.iter().map(Node::called)).join(", ");
             let labels =
-                group.volumes.iter().map(|source| format!("{}={HERE}", format_label(source)));
+                group.volumes.iter().map(|source| format!("{}={HERE}", format_pin(source)));
             let text = format!(
                 "{} is not pinned, because several nodes have data: {names}; to choose one, give it the label {}",
                 group.format_volumes(),
@@ -267,7 +267,7 @@ impl PinPlanner<'_> {
     fn add_pin(&mut self, group: &VolumeGroup, node: Node, is_empty: bool) {
         let Self { deployment, current, inventory, .. } = *self;
         let labels =
-            Vec::from_iter(group.volumes.iter().map(|one| node.labels.get(&format_label(one))));
+            Vec::from_iter(group.volumes.iter().map(|one| node.labels.get(&format_pin(one))));
         if labels.iter().flatten().any(|value| *value == MOVING) {
             // A restore creates a service in this way before it loads the dump.
             let is_intended = deployment.options.is_draft && deployment.options.detaches;

@@ -24,7 +24,7 @@ use skep_model::Advice;
 use skep_service::{
     Kind,
     api::{Container, Mode, Mount, RestartCondition, Service, Task, TaskState},
-    pins::format_label,
+    pins::format_pin,
     schedule::is_scheduled,
     stack::{Handover, NAMESPACE_LABEL, Plan},
     storage::{is_path, list_data},
@@ -161,7 +161,7 @@ impl Deployment {
         inventory: &Inventory,
     ) -> Result<(), ClusterError> {
         let source = takeover.source;
-        // An external volume, a network file system and scratch are meant for several stacks.
+        // Several stacks may share an external volume, a network file system and scratch.
         let claims = |service: &Service| {
             let is_own = |mount: &Mount<'_>| {
                 mount.source == source && (is_path(source) || mount.is_declared())
@@ -173,11 +173,7 @@ impl Deployment {
             !is_path(source) || inventory.list_sites(one).iter().any(|site| sites.contains(site))
         };
         let Some(own) = desired.iter().find(|one| claims(one)) else { return Ok(()) };
-        if self.options.allows_second_writer
-            || self.restoration.is_some()
-            || self.shares_already(source, current)
-            || inventory.list_remote(desired).contains(source)
-        {
+        if self.may_share(source, current) || inventory.list_remote(desired).contains(source) {
             return Ok(());
         }
         let running = inventory.services.iter().filter(|one| {
@@ -203,8 +199,12 @@ impl Deployment {
         Err(ClusterError::refusal(takeover.describe_conflict(&writer.spec.name), fix))
     }
 
-    fn shares_already(&self, source: &str, current: &Current<'_>) -> bool {
-        current.services.iter().any(|one| self.is_own(one) && writes_to(one, source))
+    /// Returns whether a foreign writer is no reason to refuse: the user allows it, this is a rollback, or the stack writes
+    /// beside it already.
+    fn may_share(&self, source: &str, current: &Current<'_>) -> bool {
+        self.options.allows_second_writer
+            || self.restoration.is_some()
+            || current.services.iter().any(|one| self.is_own(one) && writes_to(one, source))
     }
 
     fn plan_handover(
@@ -325,7 +325,7 @@ impl Deployment {
         let answers = current.access.ask_nodes(cancel, list).await?;
         let mut warnings = Vec::new();
         for takeover in takeovers {
-            let label = format_label(takeover.source);
+            let label = format_pin(takeover.source);
             let mut nodes = current.access.nodes.iter();
             let pinned = nodes.find(|node| node.labels.contains_key(&label)).map(|node| &node.id);
             let may_have_it = |node| pinned.is_none_or(|pinned| pinned == node);
@@ -346,12 +346,7 @@ impl Deployment {
                             let fix = advise_compose_down(project, &node.name);
                             return Err(ClusterError::refusal(text, fix));
                         }
-                        None if self.options.allows_second_writer
-                            || self.restoration.is_some()
-                            || self.shares_already(takeover.source, current) =>
-                        {
-                            warnings.push(text);
-                        }
+                        None if self.may_share(takeover.source, current) => warnings.push(text),
                         None => {
                             let fix = format!("stop that container first; {ALLOW_ADVICE}");
                             return Err(ClusterError::refusal(text, fix));
@@ -396,7 +391,7 @@ fn check_pinned_node(
     Handover { source, stopped, ending, .. }: &Handover,
     inventory: &Inventory,
 ) -> Result<(), ClusterError> {
-    let label = format_label(source);
+    let label = format_pin(source);
     let mut nodes = inventory.nodes.iter().filter(|node| node.state == NodeState::Down);
     let Some(node) = nodes.find(|node| node.labels.contains_key(&label)) else { return Ok(()) };
     let may_run = inventory.tasks.iter().any(|task| {

@@ -226,7 +226,7 @@ pub fn has_ended_well(service: &Service, task: &Task) -> bool {
 
 /// Whether a service is global, and no node is eligible.
 pub fn is_for_no_node(service: &Service, nodes: &[Node]) -> bool {
-    let is_global = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
+    let is_global = service.spec.mode.is_global();
     is_global && !nodes.iter().any(|node| is_eligible(service, node))
 }
 

@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::{Storage::*, *};
 
-fn classify(replicas: u64, labels: &Value, mount: &Value) -> Storage {
+fn classify_for_service(replicas: u64, labels: &Value, mount: &Value) -> Storage {
     let spec = json!({"Mode": {"Replicated": {"Replicas": replicas}}, "Labels": labels});
     classify_mount(&serde_json::from_value(spec).unwrap(), &Mount::read(mount))
 }
@@ -37,7 +37,7 @@ fn each_mount_is_data_shared_or_scratch() {
         (named("local", "//server/share"), Shared, Shared),
         (named("rclone", ""), Shared, Shared),
     ] {
-        let found = [1, 2].map(|replicas| classify(replicas, &json!({}), &mount));
+        let found = [1, 2].map(|replicas| classify_for_service(replicas, &json!({}), &mount));
         assert_eq!(found, [single, several], "{mount}");
     }
 }
@@ -53,7 +53,7 @@ fn labels_name_scratch_paths() {
         (json!({EXCLUDE_LABEL: "/srv/www"}), Data),
         (json!({RUN_LABEL: "web"}), Scratch),
     ] {
-        assert_eq!(classify(1, &labels, &mount), expected, "{labels}");
+        assert_eq!(classify_for_service(1, &labels, &mount), expected, "{labels}");
     }
 }
 

@@ -21,7 +21,7 @@ use skep_deploy::{
 };
 use skep_service::{
     api::{Node, Service},
-    pins::{HERE, MOVING, VolumeGroup, format_label, group_volumes, uses_volume},
+    pins::{HERE, MOVING, VolumeGroup, format_pin, group_volumes, uses_volume},
     routes::is_entrance_volume,
 };
 use tokio::io::sink;
@@ -116,7 +116,7 @@ impl DataRestoration {
         let saved = group.volumes.iter().filter_map(|name| self.find_current(name));
         let saved = Vec::from_iter(saved.cloned());
         let Some(first) = saved.first() else { return Ok(()) };
-        let labels = Vec::from_iter(group.volumes.iter().map(|name| format_label(name)));
+        let labels = Vec::from_iter(group.volumes.iter().map(|name| format_pin(name)));
         let pinned =
             nodes.iter().find(|node| labels.iter().any(|one| node.labels.contains_key(one)));
         let namesake = nodes.iter().filter(|node| node.called() == first.node);

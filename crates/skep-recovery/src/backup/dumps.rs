@@ -10,7 +10,7 @@ use skep_guest::Command;
 use skep_model::Events;
 use skep_service::{
     api::{Container, Id, RestartCondition, Service, Task, TaskState},
-    pins::{HERE, MOVING, format_label, is_pinned, list_local_volumes},
+    pins::{HERE, MOVING, format_pin, is_pinned, list_local_volumes},
     stack::{DUMP_LABEL, RESTORE_LABEL},
 };
 use tokio::io::{AsyncWrite, DuplexStream, duplex, empty, sink};
@@ -137,7 +137,7 @@ pub(crate) async fn load_dump(
     let waiting =
         BTreeSet::from_iter(labels.filter(|label| label.1 == MOVING).map(|label| label.0));
     let mut held = volumes & &list_local_volumes(&service.spec);
-    held.retain(|volume| waiting.contains(&format_label(volume)));
+    held.retain(|volume| waiting.contains(&format_pin(volume)));
     let mut is_loaded = false;
     if held.iter().any(|volume| is_pinned(&service.spec, volume)) {
         let stand_in = client.create_stand_in(&service.id, &node.id, cancel).await?;
@@ -169,8 +169,7 @@ pub(crate) async fn load_dump(
 }
 
 fn describe_hold(service: &str, volumes: &BTreeSet<String>) -> String {
-    let labels =
-        Vec::from_iter(volumes.iter().map(|name| format!("{}={HERE}", format_label(name))));
+    let labels = Vec::from_iter(volumes.iter().map(|name| format!("{}={HERE}", format_pin(name))));
     format!(
         "{service} waits for its dump, which the command in its container label {RESTORE_LABEL} loads; the node label {} \
          would start it without all its data",

@@ -14,7 +14,7 @@ use skep_deploy::backups::{
     ImageRecord, ListedBackup, Record, Repository, Restic, VolumeRecord, parse_records,
 };
 use skep_model::MachineName;
-use skep_service::{pins::format_label, routes::is_entrance_volume};
+use skep_service::{pins::format_pin, routes::is_entrance_volume};
 use tokio::io::{AsyncWrite, sink};
 use tokio_util::sync::CancellationToken;
 
@@ -128,7 +128,7 @@ impl Index {
         let describe = |volume @ VolumeRecord { node, name, .. }: &VolumeRecord| SavedVolume {
             unpinned: labels.len() > 1
                 && mounted.contains(name)
-                && labels.values().all(|all| !all.contains_key(&format_label(name))),
+                && labels.values().all(|all| !all.contains_key(&format_pin(name))),
             anonymous: is_anonymous(name).then(|| "a task".into()),
             dumped: self.starts_empty(volume),
             node: node.clone(),

@@ -12,7 +12,7 @@ use skep_data::volumes::{Depth, Inventory, VolumeFiles, VolumePlace, label_node}
 use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
 use skep_service::{
     api::{Node, RestartCondition, Service},
-    pins::{HERE, MOVING, VolumeGroup, format_label, list_local_volumes, uses_volume},
+    pins::{HERE, MOVING, VolumeGroup, format_pin, list_local_volumes, uses_volume},
     stand_in::is_stand_in,
     writers::{describe_source, name_kind},
 };
@@ -60,7 +60,7 @@ impl RestoredPart {
 
     /// Returns whether its services wait for a dump that an earlier run has not loaded.
     fn is_held(&self, access: &SwarmAccess) -> bool {
-        let label = format_label(&self.saved[0].name);
+        let label = format_pin(&self.saved[0].name);
         let mut values = access.nodes.iter().filter_map(|node| node.labels.get(&label));
         self.find_dumped_service().is_some() && values.any(|value| value == MOVING)
     }

@@ -12,7 +12,7 @@ use skep_deploy::{proxy::RouteUpdate, revisions::share_histories};
 use skep_model::Role;
 use skep_service::{
     api::{RestartCondition, TaskState},
-    pins::{HERE, MOVING, format_label},
+    pins::{HERE, MOVING, format_pin},
     placement::meets_constraints,
     routes::{Entrance, is_entrance, is_entrance_volume},
 };
@@ -226,7 +226,7 @@ async fn update_swarm(
     for placement in &pinned {
         let value = if placement.find_loader().is_some() { MOVING } else { HERE };
         let node = &access.find_node(placement.machine.as_str())?.id;
-        pins.insert(format_label(&placement.volume), (node, value));
+        pins.insert(format_pin(&placement.volume), (node, value));
     }
     // A pin leaves its former node before it reaches the next, so that no two tasks write at once.
     for node in swarm.nodes(cancel).await? {

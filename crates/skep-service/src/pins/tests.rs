@@ -14,7 +14,7 @@ fn service(name: &str, replicas: u64, volumes: &[&str]) -> Service {
 }
 
 fn node(name: &str, pin: Option<&str>) -> Node {
-    let labels = BTreeMap::from_iter(pin.map(|value| (format_label("v"), value)));
+    let labels = BTreeMap::from_iter(pin.map(|value| (format_pin("v"), value)));
     let spec = json!({"Role": "worker", "Availability": "active", "Labels": labels});
     let node = json!({"ID": name, "Spec": spec, "Description": {"Hostname": name}, "Status": {"State": "ready"}});
     serde_json::from_value(node).unwrap()

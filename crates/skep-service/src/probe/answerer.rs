@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use crate::api::{Mode, Service, Task};
+use crate::api::{Service, Task};
 
 /// Maximum length of a body to search.
 const SEARCHED: usize = 4096;
@@ -50,7 +50,7 @@ impl Answerers {
     /// Adds tasks of a service, with their names in lists: `web.1`, or `web.worker2` for global
     /// services. `node` returns a node's name for its ID.
     pub(super) fn add(&mut self, service: &Service, tasks: &[Task], node: impl Fn(&str) -> String) {
-        let each_node = matches!(service.spec.mode, Mode::Global {} | Mode::GlobalJob {});
+        let each_node = service.spec.mode.is_global();
         for task in tasks {
             let place = match each_node {
                 true => node(task.node_id.as_str()),

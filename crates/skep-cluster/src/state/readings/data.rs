@@ -13,7 +13,7 @@ use skep_engine::Engine;
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_service::schedule::{HOLD_LABEL, RESTORING};
 use skep_service::{
-    pins::{MOVING, is_held, read_label},
+    pins::{MOVING, is_held, read_pin},
     readiness::list_checking_nodes,
     routes::is_entrance,
 };
@@ -74,7 +74,7 @@ pub(super) async fn read_data(
             .any(|value| value.starts_with(RESTORING));
     let moves = inventory.nodes.iter().filter(|_| !is_restoring).flat_map(|node| {
         let moving = node.labels.iter().filter(|(_, value)| *value == MOVING);
-        let volumes = moving.filter_map(|(label, _)| read_label(label));
+        let volumes = moving.filter_map(|(label, _)| read_pin(label));
         volumes.map(|volume| (node.called().to_owned(), volume.clone(), volume))
     });
     let held = inventory.services.iter().filter(|service| is_held(&service.spec));

@@ -14,7 +14,7 @@ use skep_lifecycle::{
 use skep_model::{Advice, Reading, ReadingKind as Kind};
 use skep_service::{
     api::{Mode, Service},
-    pins::read_label,
+    pins::read_pin,
     placement::{Obstacle, evaluate_nodes, find_inactive_node},
     readiness::{NODE_DIRECTORY, UNCHECKED_LABEL},
     routes::{PROXY_SERVICE, PROXY_STACK, Route, is_entrance},
@@ -161,7 +161,7 @@ pub(super) fn judge_placement(service: &Service, nodes: &[Node]) -> Option<Readi
     let volume = sites.first()?.obstacles.iter().find_map(|obstacle| {
         let Obstacle::Constraint { constraint, .. } = obstacle else { return None };
         let label = constraint.strip_prefix("node.labels.")?.split_once("==")?.0.trim();
-        read_label(label).filter(|_| nodes.iter().all(|node| !node.labels.contains_key(label)))
+        read_pin(label).filter(|_| nodes.iter().all(|node| !node.labels.contains_key(label)))
     })?;
     let text = format!("no node has the label of {}, which {name} needs", describe_source(&volume));
     Some(Reading::new(Kind::LostPin, "", Some(1), text, true))

@@ -4,7 +4,7 @@ use skep_data::volumes::Inventory;
 use skep_guest::command::quote;
 use skep_model::{Advice, Reading, ReadingKind};
 use skep_service::{
-    pins::{HERE, format_label},
+    pins::{HERE, format_pin},
     storage::{SAVED_LABEL, SEPARATOR, read_paths},
     writers::{describe_source, describe_sources, is_one_off, is_stopped},
 };
@@ -36,7 +36,7 @@ pub(super) fn judge_unkept(
     for (service, copies) in inventory.list_diverged() {
         let name = &service.spec.name;
         let nodes = Vec::from_iter(copies.iter().map(|copy| copy.node.as_str()));
-        let label = format_label(&copies[0].name);
+        let label = format_pin(&copies[0].name);
         readings.push(report_problem(
             "",
             format!(
