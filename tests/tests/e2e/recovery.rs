@@ -69,7 +69,7 @@ pub(crate) fn hosts_are_upgraded_and_recovered() {
     let session = open_session(&lab, "");
     session.follow(include_str!("../../fixtures/sessions/newer-package.md"));
     session.follow(include_str!("../../fixtures/sessions/upgrade-hosts.md"));
-    lab.down().succeeds();
+    lab.skep("down --yes").succeeds();
     drop((worker, manager));
     lab.is_clean();
 }
