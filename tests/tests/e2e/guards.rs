@@ -25,7 +25,7 @@ struct Guard {
     finish: &'static str,
 }
 
-const GUARDS: [Guard; 7] = [
+const GUARDS: [Guard; 8] = [
     Guard {
         name: "ownership",
         prepare: "in_blog other",
@@ -166,6 +166,22 @@ const GUARDS: [Guard; 7] = [
             ("service", Shell("ann service scale older=2", "error: older has data at /data, …")),
         ],
         finish: "ann service exec older rm /data/row && ann ssh web1 docker service rm older",
+    },
+    Guard {
+        name: "a warning",
+        prepare: "ann service create -q --name pinned --init --no-resolve-image --update-monitor 100ms \
+                  --constraint node.hostname==web1 --mount src=rows,dst=/data $BASE sleep 1d",
+        attempts: &[
+            (
+                "dashboard",
+                Shell(
+                    r#"post '?ask' "{\"do\": \"drain\", \"node\": \"$(node_id web1)\"}""#,
+                    "…the tasks of pinned wait for it…\nstatus 428",
+                ),
+            ),
+            ("ui", Keys("d", "stays on web1", None)),
+        ],
+        finish: "omits Drain ann node ls && ann service rm pinned && await ann volume rm rows",
     },
     Guard {
         name: "routes",
