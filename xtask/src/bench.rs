@@ -6,6 +6,7 @@
 
 mod backups;
 mod certificates;
+mod data;
 mod develop;
 mod distance;
 mod docker_machine;
@@ -77,6 +78,8 @@ enum Subject {
     Plan,
     /// From changed code to running code, and volumes
     Develop,
+    /// Directories in a plan, and the adoption of anonymous volumes
+    Data,
     /// A second store, and updates through the proxy
     Production,
     /// Hosts that are far away, behind a slow uplink
@@ -136,6 +139,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Machines => Some(bench.measure(options.driver, runs).await),
         Subject::Plan => Some(bench.plan(runs).await),
         Subject::Develop => Some(bench.develop(runs).await),
+        Subject::Data => Some(bench.measure_data(runs).await),
         Subject::Production => Some(bench.measure_production(runs).await),
         Subject::Distance => Some(bench.measure_distance(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
@@ -201,6 +205,8 @@ impl Bench<'_> {
         if driver != Driver::Qemu && find_program("docker").is_some() {
             self.remove_all().await?;
             figures.extend(self.develop(runs).await?);
+            figures.extend(self.measure_data(runs).await?);
+            self.remove_all().await?;
             figures.extend(self.measure_production(runs).await?);
             figures.extend(self.measure_distance(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
