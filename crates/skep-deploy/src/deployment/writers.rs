@@ -199,8 +199,8 @@ impl Deployment {
         Err(ClusterError::refusal(takeover.describe_conflict(&writer.spec.name), fix))
     }
 
-    /// Returns whether a foreign writer is no reason to refuse: the user allows it, this is a rollback, or the stack writes
-    /// beside it already.
+    /// Returns whether this stack may write beside a foreign writer: the user allows it, this is a rollback, or the stack
+    /// does so already.
     fn may_share(&self, source: &str, current: &Current<'_>) -> bool {
         self.options.allows_second_writer
             || self.restoration.is_some()
