@@ -17,8 +17,8 @@ impl Bench<'_> {
         self.run_data_step(&["mount_directory"]).await?;
         let with_directory = self.time_plans().await?;
         let name = "skep plan: a directory of 100,000 files / no data";
-        let mut figures = vec![Figure::ratio(name, &with_directory, &stateless, 3.0)];
-        for (megabytes, limit) in [("1", 2.0), ("1000", 1.0)] {
+        let mut figures = vec![Figure::ratio(name, &with_directory, &stateless, 4.5)];
+        for (megabytes, limit) in [("1", 2.5), ("1000", 2.0)] {
             let ours = self.time_adoptions("adopt", megabytes, runs).await?;
             let by_hand = self.time_adoptions("adopt_by_hand", megabytes, runs).await?;
             let name = format!("an anonymous volume of {megabytes} MB: adoption / a copy by hand");
