@@ -346,6 +346,13 @@ impl Bench<'_> {
         self.timed(Program::new("sh").arg(script).args(args)).await
     }
 
+    /// Returns the call of a function in a script that runs its steps in `directory`.
+    fn script_step(&self, script: &str, directory: PathBuf, args: &[&str]) -> Program {
+        let script = self.work.root.join("xtask/src/bench").join(script);
+        let shell = Program::new("sh").arg(script).arg(directory).args(args);
+        self.with_store(shell).env("SKEP", &self.binary)
+    }
+
     async fn timed(&self, program: Program) -> Result<Duration> {
         let started = Instant::now();
         program.deadline(self.work.deadline(COMMAND_TIMEOUT)).run(&self.work.cancel).await?;

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use skep_process::Program;
 
 use super::{Bench, REPEATS, figures::Figure};
 use crate::images;
@@ -30,7 +29,7 @@ impl Bench<'_> {
     async fn time_plans(&self) -> Result<Vec<Duration>> {
         let mut times = Vec::new();
         for _ in 0..REPEATS {
-            times.push(self.run_data_step(&["plan"]).await?);
+            times.push(self.run_data_step(&["skep", "plan"]).await?);
         }
         println!("plan: {times:.2?}");
         Ok(times)
@@ -53,9 +52,6 @@ impl Bench<'_> {
     }
 
     async fn run_data_step(&self, args: &[&str]) -> Result<Duration> {
-        let script = self.work.root.join("xtask/src/bench/data.sh");
-        let directory = self.work.target().join("bench/data");
-        let shell = Program::new("sh").arg(script).arg(directory).args(args);
-        self.timed(self.with_store(shell).env("SKEP", &self.binary)).await
+        self.timed(self.script_step("data.sh", self.work.target().join("bench/data"), args)).await
     }
 }

@@ -35,8 +35,6 @@ mount_directory() {
     skep up
 }
 
-plan() { skep plan; }
-
 # Starts a task as the docker CLI does, with an anonymous volume. Argument: its megabytes.
 create_task() {
     name=db$$

@@ -95,8 +95,6 @@ impl Bench<'_> {
     }
 
     async fn run_step(&self, args: &[&str]) -> Result<Duration> {
-        let script = self.work.root.join("xtask/src/bench/develop.sh");
-        let shell = Program::new("sh").arg(script).arg(self.application()).args(args);
-        self.timed(self.with_store(shell).env("SKEP", &self.binary)).await
+        self.timed(self.script_step("develop.sh", self.application(), args)).await
     }
 }

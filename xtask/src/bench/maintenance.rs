@@ -94,8 +94,6 @@ impl Bench<'_> {
     }
 
     fn maintenance_step(&self, args: &[&str]) -> Program {
-        let script = self.work.root.join("xtask/src/bench/maintenance.sh");
-        self.with_store(Program::new("sh").arg(script).arg(self.maintenance_files()).args(args))
-            .env("SKEP", &self.binary)
+        self.script_step("maintenance.sh", self.maintenance_files(), args)
     }
 }
