@@ -12,6 +12,7 @@ use skep_service::{
     spec::image::{registry, with_tag},
     stack::NO_REGISTRY,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment};
 use crate::images::FoundImage;
@@ -68,18 +69,26 @@ impl ImagePull {
 
     async fn run(&self, Context { events, cancel, .. }: Context<'_>) -> Result<bool, ClusterError> {
         let Self { image, node, engine } = self;
-        let path = format!("/distribution/{image}/json");
-        match engine
-            .with_deadline(scaled(REGISTRY_TIMEOUT))
-            .get_json::<Value>(&path, &[], cancel)
-            .await
-        {
-            Err(EngineError::Api { .. } | EngineError::Deadline { .. }) => return Ok(false),
-            found => drop(found?),
+        if !is_in_registry(engine, image, cancel).await? {
+            return Ok(false);
         }
         let step = events.step(node, format!("pulling {image}"));
         step.end_with(engine.pull_image(image, cancel).await.map_err(ClusterError::from))?;
         let found = FoundImage::find(engine, image, cancel).await?;
         Ok(found.is_some_and(|image| !image.volumes.is_empty()))
+    }
+}
+
+/// Returns whether an engine finds an image in its registry, without a login.
+pub(super) async fn is_in_registry(
+    engine: &Engine,
+    image: &str,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
+    let path = format!("/distribution/{image}/json");
+    match engine.with_deadline(scaled(REGISTRY_TIMEOUT)).get_json::<Value>(&path, &[], cancel).await
+    {
+        Err(EngineError::Api { .. } | EngineError::Deadline { .. }) => Ok(false),
+        found => Ok(found.map(|_| true)?),
     }
 }

@@ -11,6 +11,7 @@ use skep_service::{
     Kind,
     pins::remove_constraints,
     routes::Route,
+    spec::image::with_tag,
     stack::{
         Action, Condition, LocalImage, NO_REGISTRY, Plan, Release, ResolveImage, Step, Workflow,
         check_name,
@@ -18,7 +19,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Deployment, bind_copies};
+use super::{Deployment, bind_copies, pulls::is_in_registry};
 use crate::{
     images::FoundImage,
     proxy::services::NETWORK,
@@ -187,7 +188,6 @@ fn refuse_missing(stack: &str, to: Option<u32>, history: &History) -> ClusterErr
     ClusterError::refusal(text, fix)
 }
 
-/// Refuses a rollback to an image that is in no registry, and that no node has any more.
 async fn check_images(
     plan: &Plan,
     number: u32,
@@ -195,16 +195,32 @@ async fn check_images(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
-        let Some(image) = step.image().filter(|image| image.starts_with(NO_REGISTRY)) else {
-            continue;
-        };
-        let each = access.reached.iter().map(|node| FoundImage::find(&node.engine, image, cancel));
-        if try_join_all(each).await?.iter().all(Option::is_none) {
-            let name = &step.name;
-            let text =
-                format!("no reachable node has {image}, the image of {name} in revision {number}");
-            return Err(ClusterError::refusal(text, "deploy that version again from its files"));
+        if let Some(image) = step.image() {
+            let role = format!("the image of {} in revision {number}", step.name);
+            check_earlier_image(access, image, &role, cancel).await?;
         }
+    }
+    Ok(())
+}
+
+/// Refuses a rollback to an image that no node has any more, and that is in no registry. Only a registry gives a digest.
+pub(super) async fn check_earlier_image(
+    access: &SwarmAccess,
+    image: &str,
+    role: &str,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    if image.contains('@') || ["", skep_node::EMPTY_IMAGE].contains(&image) {
+        return Ok(());
+    }
+    let name = &with_tag(image);
+    let each = access.reached.iter().map(|node| FoundImage::find(&node.engine, name, cancel));
+    if try_join_all(each).await?.iter().all(Option::is_none)
+        && (image.starts_with(NO_REGISTRY)
+            || !is_in_registry(&access.manager, name, cancel).await?)
+    {
+        let text = format!("no reachable node has {image}, {role}");
+        return Err(ClusterError::refusal(text, "deploy that version again from its files"));
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use skep_service::{
 
 use super::{
     Current, Deployment, ImagePull, Preparations, data::describe_downgrade, pins::list_desired,
+    restoration::check_earlier_image,
 };
 use crate::images::FoundImage;
 
@@ -114,12 +115,20 @@ impl ServicePlanner<'_> {
     /// As [`plan`](Self::plan), for a rollback. The user must confirm an earlier image for data.
     ///
     /// # Errors
-    /// As [`plan`](Self::plan).
+    /// As [`plan`](Self::plan); [`ClusterError::Guarded`] if no node can get that image.
     pub async fn plan_rollback(
         &self,
         before: &Service,
         after: &Value,
     ) -> Result<ServiceData, ClusterError> {
+        let image = read_spec(after).task_template.container_spec.image;
+        if image != before.spec.task_template.container_spec.image {
+            let cancel = self.context.cancel;
+            let access =
+                SwarmAccess::connect(self.client.engine(), Some(self.cluster), cancel).await?;
+            let role = format!("the previous image of {}", before.spec.name);
+            Box::pin(check_earlier_image(&access, &image, &role, cancel)).await?;
+        }
         let mut data = self.plan(Some(before), after).await?;
         let mut running = before.spec.clone();
         // An anonymous volume is data, too.
@@ -129,8 +138,7 @@ impl ServicePlanner<'_> {
             let mounts = edited["TaskTemplate"]["ContainerSpec"]["Mounts"].take();
             running.task_template.container_spec.rest.insert("Mounts".into(), mounts);
         }
-        let question =
-            describe_downgrade(&running, &read_spec(after).task_template.container_spec.image);
+        let question = describe_downgrade(&running, &image);
         data.needs.confirmations.extend(question.map(|text| (running.name, text)));
         // A version from before the pins must not lose them, even if no task is replaced.
         data.edit.pinned.extend(
