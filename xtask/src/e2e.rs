@@ -151,6 +151,9 @@ async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option
         if is_selected(work, options, "earlier_release_changes_over").await? {
             long_tools::build_earlier_release(work).await?;
         }
+        if is_selected(work, options, "the_manuals_dumps").await? {
+            crate::images::build_mariadb(work).await?;
+        }
         if is_selected(work, options, "reaches_an_arm_host").await? {
             long_tools::install_arm_tools(work).await?;
         }

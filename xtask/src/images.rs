@@ -10,6 +10,7 @@
 //! | `localhost/python:3.13`, `localhost/postgres:17` | the [stand-ins](stand_ins) for the example application; only for tests and the recording |
 //! | `localhost/docker:cli`, `localhost/restic:0.18` | the [tools] of scheduled jobs and backups; only for tests and benchmarks |
 //! | `localhost/ntfy:2` | the ntfy server of Debian unstable, which receives alerts; only for tests |
+//! | `localhost/mariadb:11` | MariaDB of Debian 13; only for a long test |
 //! | `localhost/redis:8` | Redis, SQLite and busybox; only for tests |
 //!
 //! With `localhost/`, an engine cannot pull Docker Hub's nginx instead.
@@ -64,6 +65,10 @@ enum Contents {
         requirements: &'static str,
     },
     Postgres {
+        script: &'static str,
+    },
+    /// As `Libraries`, with the script that starts the server.
+    Server {
         script: &'static str,
     },
 }
@@ -184,6 +189,11 @@ pub(crate) async fn stand_in_archives(work: &Work) -> Result<[PathBuf; 2]> {
     Ok([ensure(&stand_ins::PYTHON).await?, ensure(&stand_ins::POSTGRES).await?])
 }
 
+/// Builds `localhost/mariadb:11`, if it is missing.
+pub(crate) async fn build_mariadb(work: &Work) -> Result<()> {
+    ensure_archive(work, &stand_ins::MARIADB, |line| println!("   {line}")).await.map(drop)
+}
+
 /// Returns the archives of `localhost/docker:cli` and `localhost/restic:0.18`, which are built if they are missing.
 pub(crate) async fn tool_archives(work: &Work) -> Result<[PathBuf; 2]> {
     let ensure = |image| ensure_archive(work, image, |line| println!("   {line}"));
@@ -229,6 +239,9 @@ async fn build_image(work: &Work, image: &Image, archive: &Path) -> Result<()> {
         Contents::Python { requirements } => {
             let wheels = archive.with_extension("wheels");
             stand_ins::add_python(work, &mut layer, requirements, &wheels).await?;
+        }
+        Contents::Server { script } => {
+            layer::add_program(&mut layer, &format!("usr/bin/{}", layer::SERVE), script)?;
         }
         Contents::Postgres { script } => stand_ins::add_postgres(&mut layer, script)?,
     }

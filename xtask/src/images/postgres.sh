@@ -1,5 +1,6 @@
 #!/bin/sh
-# Starts PostgreSQL as its public image does: only a new database gets the password of POSTGRES_PASSWORD_FILE.
+# Starts PostgreSQL as its public image does: only a new database gets the password of POSTGRES_PASSWORD_FILE,
+# POSTGRES_USER and POSTGRES_DB.
 set -eu
 export PGDATA=/var/lib/postgresql/data PATH="/usr/lib/postgresql/17/bin:$PATH"
 if [ "$(id -u)" = 0 ]; then
@@ -9,7 +10,8 @@ if [ "$(id -u)" = 0 ]; then
     exec busybox su -p postgres -c "exec $0"
 fi
 if [ ! -s $PGDATA/PG_VERSION ]; then
-    initdb --no-sync --encoding=UTF8 --auth=trust --pwfile="$POSTGRES_PASSWORD_FILE"
+    initdb --no-sync --encoding=UTF8 --auth=trust --pwfile="$POSTGRES_PASSWORD_FILE" --username="${POSTGRES_USER:-postgres}"
+    [ -z "${POSTGRES_DB:-}" ] || echo "CREATE DATABASE $POSTGRES_DB" | postgres --single postgres
     echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
 fi
 postgres -c 'listen_addresses=*' -c jit=off &

@@ -1,4 +1,4 @@
-//! Stand-ins for `python:3.13-slim` and `postgres:17`, the public images of the example application.
+//! Stand-ins for `python:3.13-slim` and `postgres:17`, the public images of the example application, and for `mariadb:11`.
 //!
 //! The stand-in for Python contains the wheels of the example's requirements, so that the Dockerfile's `pip install` runs
 //! unchanged without a network.
@@ -36,8 +36,26 @@ pub(super) const POSTGRES: Image = Image {
     contents: Contents::Postgres { script: include_str!("postgres.sh") },
 };
 
+pub(super) const MARIADB: Image = Image {
+    tag: "localhost/mariadb:11",
+    suite: "trixie",
+    packages: "mariadb-server-core,mariadb-client,busybox-static",
+    proof: "-MariaDB",
+    command: SERVE,
+    contents: Contents::Server { script: include_str!("mariadb.sh") },
+};
+
 /// Large libraries that the packages depend on, and that the example never loads.
 const UNUSED_LIBRARIES: [&str; 4] = ["libLLVM", "libz3", "libperl", "libdb-"];
+
+const MARIADB_PROGRAMS: [&str; 6] = [
+    "mariadb",
+    "mariadb-admin",
+    "mariadb-dump",
+    "mariadb-install-db",
+    "mariadbd",
+    "my_print_defaults",
+];
 
 /// Returns whether a file of the packages belongs to Python, a database or their libraries.
 pub(super) fn is_wanted(path: &str) -> bool {
@@ -49,6 +67,8 @@ pub(super) fn is_wanted(path: &str) -> bool {
         | ["usr", "lib", "python3" | "python3.13" | "postgresql", ..]
         | ["usr", "share", "postgresql", ..]
         | ["usr", "share", "zoneinfo", "UTC" | "Etc", ..] => true,
+        ["usr", "share", "mariadb", ..] => true,
+        ["usr", "bin" | "sbin", name] => MARIADB_PROGRAMS.contains(name),
         ["usr", "lib", _, library] => {
             library.contains(".so") && !UNUSED_LIBRARIES.iter().any(|it| library.starts_with(it))
         }
@@ -79,7 +99,7 @@ pub(super) async fn add_python(
 
 /// Adds the script that starts the server, and puts the clients on the `PATH`.
 pub(super) fn add_postgres(layer: &mut Layer, script: &str) -> Result<()> {
-    for client in ["pg_dump", "pg_isready", "psql"] {
+    for client in ["pg_dump", "pg_dumpall", "pg_isready", "psql"] {
         let program = format!("/usr/lib/postgresql/17/bin/{client}");
         add_link(layer, &format!("usr/bin/{client}"), &program)?;
     }
