@@ -213,6 +213,14 @@ pub enum ClusterError {
     #[error("the backup has failed{}", lines_text(.reasons))]
     #[doc(hidden)]
     Backup { reasons: Vec<String> },
+    /// The restore command of a service has failed.
+    #[error("{cause}")]
+    RestoreCommand {
+        service: String,
+        /// Whether the backup has the service's files, too.
+        has_files: bool,
+        cause: Box<GuestError>,
+    },
     /// Some nodes cannot get the program that runs health checks, scheduled jobs and backups.
     #[error("{problem}")]
     #[doc(hidden)]

@@ -442,6 +442,9 @@ pub struct Up {
     /// CLUSTER/SNAPSHOT copies a snapshot of another cluster.
     #[arg(long, value_name = "SNAPSHOT")]
     pub from: Option<String>,
+    /// Let the copy of a snapshot connect to the outside
+    #[arg(long, requires = "from")]
+    pub allow_outgoing: bool,
     /// Replace a swarm whose managers are all lost
     ///
     /// The remaining nodes leave the old swarm, which stops their tasks.

@@ -27,7 +27,10 @@ use skep_context::Context;
 use skep_deploy::{
     deployment::Deployment, images::plan_copies_for_services, node_program::equip_machines,
 };
-use skep_lifecycle::machines::{engine_versions::check_engines, unfinished};
+use skep_lifecycle::{
+    machines::{engine_versions::check_engines, unfinished},
+    network::isolation::keep_isolated,
+};
 use skep_model::{ClusterName, MachineName};
 use skep_recovery::diagnosis::clear_obsolete_marks;
 use skep_service::api::Id;
@@ -174,6 +177,7 @@ impl PlanRun<'_> {
     fn forget_replaced_swarm(&self) -> Result<(), ClusterError> {
         if self.spec.replace_swarm {
             marks::recovery(self.home, self.name).clear_with_attachment()?;
+            marks::restore(self.home, self.name).clear()?;
             marks::replacement::<marks::Nothing>(self.home, self.name).clear()?;
         }
         Ok(())
@@ -237,6 +241,9 @@ impl PlanRun<'_> {
         report: &Report,
     ) -> Result<Vec<Phase>, ClusterError> {
         let newcomers = list_newcomers(report);
+        for machine in cluster.machines(newcomers.iter().map(MachineName::as_str))? {
+            Box::pin(keep_isolated(cluster, machine, self.context.cancel)).await?;
+        }
         Box::pin(equip_machines(cluster, &newcomers, self.context)).await;
         let copies = plan_copies_for_services(cluster, &newcomers, &[], self.context).await?;
         Ok(copies.into_iter().map(|copy| Operation::copy_image(copy, false).into()).collect())

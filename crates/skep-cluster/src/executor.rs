@@ -25,6 +25,7 @@ mod network;
 mod preview;
 mod readiness;
 mod replacement;
+mod restoration;
 mod review;
 mod routes;
 pub(crate) mod services;

@@ -2,14 +2,17 @@
 
 use skep_access::{Cluster, ClusterError, Home};
 use skep_context::Context;
-use skep_lifecycle::snapshots::{self, clones::Identity};
+use skep_lifecycle::snapshots::{
+    self,
+    clones::{CloneOptions, Identity},
+};
 use skep_model::{ClusterName, NameError};
 use skep_spec::ClusterSpec;
 
 use crate::{change, execute::Report};
 
 /// Creates the cluster `name` from a snapshot, unless the cluster exists. `from` is the name of one of its own
-/// snapshots, or `CLUSTER/SNAPSHOT`.
+/// snapshots, or `CLUSTER/SNAPSHOT`. The latter is a clone, which is isolated unless it `allows_outgoing` connections.
 ///
 /// Returns a report if the new cluster has the machines and the registry of `spec`. Otherwise, and for an existing
 /// cluster, [`up`](crate::execute::up) does the rest.
@@ -22,6 +25,7 @@ pub async fn create_from_snapshot(
     name: &ClusterName,
     from: &str,
     spec: &ClusterSpec,
+    allows_outgoing: bool,
     context: Context<'_>,
 ) -> Result<Option<Report>, ClusterError> {
     if home.layout().cluster(name).directory().exists() {
@@ -48,7 +52,8 @@ pub async fn create_from_snapshot(
         change::restore_snapshot(home, name, snapshot, false, context).execute().await?;
     } else {
         let names = [name.clone()];
-        change::clone_cluster(home, &of, Some(snapshot), &names, Identity::New, context)
+        let options = CloneOptions { identity: Identity::New, allows_outgoing };
+        change::clone_cluster(home, &of, Some(snapshot), &names, options, context)
             .execute()
             .await?;
     }

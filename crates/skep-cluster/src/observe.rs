@@ -258,11 +258,6 @@ async fn query_cluster(
     checks.extend(interrupted.map(|name| {
         Check::warn(name.to_string(), "its upgrade was interrupted", "upgrade the cluster again")
     }));
-    if crate::recovery::lacks_dumps(cluster) {
-        let text =
-            "its last restore has not loaded all data, so services may wait for their volumes";
-        checks.push(Check::warn(format!("cluster {name}"), text, "run that restore again"));
-    }
     Ok(Observed {
         skipped_hosts: list_skipped_hosts(spec, &target, &survey),
         adopted_volumes: new_hosts.volumes,

@@ -35,7 +35,7 @@ use skep_lifecycle::{
     machines::{NewMachine, switch::Power, switch_all::StandbyMode},
     network::firewall::FirewallUpdate,
     restarts::{RestartOptions, StoppedTasks},
-    snapshots::clones::Identity,
+    snapshots::clones::CloneOptions,
     upgrade::NodeUpgrade,
 };
 use skep_machine::DriverKind;
@@ -284,11 +284,11 @@ pub enum Operation {
     /// Gives the machines the images and bound files of a backup's services.
     #[doc(hidden)]
     SupplyMachines(Arc<Supplies>),
-    /// Loads the dumps of a backup, if its volumes were restored on `machines`, and waits for its services.
+    /// Loads the dumps of a backup, and waits for its services. If a dump fails, the swarm before the `recovery` returns.
     #[doc(hidden)]
     ResumeServices {
         backup: Arc<Backup>,
-        machines: Option<BTreeMap<String, MachineName>>,
+        recovery: Arc<Recovery>,
     },
 
     /// One stage of the replacement of nodes.
@@ -424,7 +424,7 @@ pub enum Operation {
     CloneCluster {
         snapshot: Option<String>,
         names: Vec<ClusterName>,
-        identity: Identity,
+        options: CloneOptions,
         now: Duration,
     },
 }

@@ -2,10 +2,10 @@
 
 use std::{net::Ipv4Addr, path::Path};
 
-pub use skep_access::rebuild;
 use skep_access::{
     Cluster, ClusterError, Home, error::RecoveryError, state::survey::survey, store::marks,
 };
+pub use skep_access::{rebuild, store::marks::check_restored};
 pub use skep_lifecycle::machines::{gone::list_gone, unfinished};
 use skep_model::{ClusterName, MachineName, MachineState};
 #[doc(hidden)]
@@ -26,10 +26,9 @@ pub fn needs_new_cluster(home: &Home, name: &ClusterName) -> bool {
     !home.layout().cluster(name).record().exists()
 }
 
-/// Whether the last restoration has not loaded all its dumps.
-#[doc(hidden)]
-pub fn lacks_dumps(cluster: &Cluster) -> bool {
-    marks::pending_dumps(cluster.home(), &cluster.record().name).is_set()
+/// Whether a restore has begun, and has not ended.
+pub fn is_restoring(cluster: &Cluster) -> bool {
+    marks::restore(cluster.home(), &cluster.record().name).is_set()
 }
 
 /// As [`needs_new_cluster`], but also after an interrupted creation.
@@ -41,6 +40,7 @@ pub fn needs_machines(home: &Home, name: &ClusterName) -> bool {
     let record = cluster.record();
     record.stacks.is_empty()
         && !marks::recovery(home, name).is_set()
+        && !is_restoring(&cluster)
         && (record.swarm.is_none()
             || record.machines.iter().any(|one| one.role.is_some() && one.node.is_none()))
 }

@@ -11,6 +11,7 @@ mod settings;
 pub use skep_node::backup::{
     BACKUP_JOB, BACKUP_STACK,
     catalog::ListedBackup,
+    dumps::DumpRule,
     records::{ImageRecord, Record, VolumeRecord},
 };
 

@@ -17,6 +17,7 @@ mod credentials;
 mod data;
 mod directories;
 mod down_nodes;
+mod dumps;
 mod empty_volumes;
 mod health_checks;
 mod images;
@@ -152,8 +153,8 @@ pub struct DeployOptions {
     pub allows_second_writer: bool,
     /// Whether the stack's cluster file has off-site backups, which the swarm may not have yet.
     pub has_backups: bool,
-    /// Whether the user can be asked to add directories to the backups that services have mounted before.
-    pub may_add_directories: bool,
+    /// Whether the user can be asked to add data of running services to the backups: directories, and files beside dumps.
+    pub may_extend_backups: bool,
     /// Whether a build that would copy a secret file is refused, instead of causing a warning.
     #[doc(hidden)]
     pub refuses_copied_secrets: bool,

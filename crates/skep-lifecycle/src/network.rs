@@ -12,6 +12,7 @@
 pub mod encryption;
 pub mod facts;
 pub mod firewall;
+pub mod isolation;
 pub mod other_firewalls;
 pub mod pools;
 pub mod ports;

@@ -96,6 +96,8 @@ pub struct Original {
     /// Whether copies share its memory until they write to it. Preparing that takes as long as
     /// starting one copy.
     pub shares_memory: bool,
+    /// Whether the copy can open no connection, except to the other machines of its cluster.
+    pub is_isolated: bool,
 }
 
 impl MachinePlan {

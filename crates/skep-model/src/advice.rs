@@ -145,6 +145,8 @@ pub enum Advice {
         /// The service.
         service: String,
     },
+    /// Let the backups pause this service for its files, or list the volumes that its dump replaces.
+    SaveFiles(String),
     /// Mount the disk of a missing directory, or restore it. Its path is quoted for a shell.
     RestoreDirectory(String),
     /// Remove a service.

@@ -13,6 +13,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`records`], [`catalog`] | the index of a backup, and the backups among restic's snapshots |
+//! | [`dumps`] | the dump commands of a service, and the volumes that its dump fills |
 //! | [`groups`] | the volumes that are saved at one moment, also by backups to a file |
 //! | [`owner`] | the swarm that may write to a repository |
 //! | [`retention`] | the snapshots that may be removed |
@@ -23,13 +24,16 @@
 pub mod catalog;
 #[cfg(feature = "program")]
 mod completeness;
-#[cfg(feature = "program")]
-mod dumps;
+pub mod dumps;
 pub mod groups;
 #[cfg(feature = "program")]
 pub mod host;
 #[cfg(feature = "program")]
+mod image_check;
+#[cfg(feature = "program")]
 pub mod job;
+#[cfg(feature = "program")]
+mod locks;
 #[cfg(feature = "program")]
 mod moment;
 #[cfg(feature = "program")]
@@ -71,6 +75,10 @@ pub const DUMP_LABEL: &str = "skep.backup.dump";
 
 /// The container label with a shell command that reads a dump from its standard input.
 pub const RESTORE_LABEL: &str = "skep.backup.restore";
+
+/// The service label with the paths in its containers whose volumes backups leave to the dump. Even with no path, it says
+/// that the service may pause for its other volumes.
+pub const REPLACES_LABEL: &str = "skep.backup.replaces";
 
 /// The job's secret, with the line that [`RESTIC_SCRIPT`] reads first.
 pub const LOGIN_PATH: &str = "/run/secrets/login";

@@ -8,11 +8,14 @@ mod catalog;
 mod cipher;
 mod contents;
 mod data_only;
+mod dump_source;
 mod dumps;
 mod file;
+mod gaps;
 mod health;
 mod index;
 mod manifest;
+mod saved_file;
 pub(crate) mod schedules;
 mod services;
 mod short_names;
@@ -20,6 +23,7 @@ mod single_volumes;
 mod take;
 #[cfg(test)]
 mod tests;
+mod whole;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,12 +34,11 @@ use std::{
 use secrecy::SecretString;
 use skep_access::{
     Cluster, ClusterError, Home, connect::nodes::SwarmAccess, engine_versions::EngineVersions,
-    error::RecoveryError, store::marks,
 };
 use skep_context::{Context, scaled};
 use skep_data::{
     manager_state::{ManagerState, StoredService},
-    volumes::{BUFFER, VolumeFiles},
+    volumes::VolumeFiles,
 };
 use skep_deploy::backups::{Report, Restic, Selector};
 use skep_model::{EngineVersion, MachineName};
@@ -45,14 +48,13 @@ use skep_service::{
     writers::describe_source,
 };
 use skep_spec::{ClusterSpec, Nodes, file::Node};
-use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
     catalog::{Catalog, CatalogReader},
     contents::CACHE_VOLUME,
-    dumps::{DumpWriter, check_dumps_loaded, load_dump},
-    index::Index,
+    dumps::{DumpLoad, DumpStore},
+    index::{EMPTY_ARCHIVE, Index},
     manifest::describe_objects,
     services::AwaitedServices,
     short_names::expand_volume_name,
@@ -63,9 +65,8 @@ pub use self::{
     single_volumes::VolumeRestoration,
 };
 use self::{
-    dumps::EMPTY_ARCHIVE,
     file::{MANIFEST, Reader, STATE},
-    manifest::{SavedDump, name_volume_directory},
+    saved_file::SavedFile,
 };
 pub use self::{
     manifest::{Manifest, list_objects},
@@ -74,6 +75,12 @@ pub use self::{
 
 /// The limit for each wait for restored services, unless the caller has one.
 const SERVICES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The line of a plan that isolates a copy.
+pub(crate) const ISOLATION: (&str, &str) = (
+    "the services of this copy reach nothing outside the cluster",
+    "unless you add --allow-outgoing",
+);
 
 /// Returns the context with a limit for the waits for services.
 pub(crate) fn with_services_timeout(context: Context<'_>) -> Context<'_> {
@@ -103,12 +110,14 @@ pub struct Backup {
     storage: Storage,
     pub manifest: Manifest,
     pub(crate) state: ManagerState,
+    /// Whether the services of a copy may reach the world.
+    pub allows_outgoing: bool,
 }
 
 /// Where the volumes and the dumps of a backup are.
 #[derive(Debug, Clone)]
 enum Storage {
-    File(BackupKey),
+    File(Box<SavedFile>),
     Repository(Box<Index>),
 }
 
@@ -123,23 +132,52 @@ impl Backup {
         cancel: &CancellationToken,
     ) -> Result<Self, ClusterError> {
         let mut reader = Reader::open(path, &key);
-        let manifest = Manifest::parse(&reader.read_entry(MANIFEST).await?, path)?;
+        let mut manifest = Manifest::parse(&reader.read_entry(MANIFEST).await?, path)?;
         let state = reader.read_entry(STATE).await?;
         cancel.run_until_cancelled(reader.finish()).await.ok_or(ClusterError::Cancelled)??;
         let path = std::path::absolute(path).map_err(ClusterError::of_file("read", path))?;
+        let file = SavedFile { path: path.clone(), key, manifest: manifest.clone() };
+        // In format 2, a dump does not name its volumes. A service only fills those that it mounts.
+        for dump in manifest.dumps.iter_mut().filter(|dump| dump.commands.is_none()) {
+            let own = manifest.volumes.iter().filter(|one| one.dumped && one.node == dump.node);
+            dump.volumes.extend(own.map(|one| one.name.clone()));
+        }
+        let state = ManagerState::unpack(&*state)?;
         Ok(Self {
             path,
-            storage: Storage::File(key),
+            storage: Storage::File(file.into()),
             manifest,
-            state: ManagerState::unpack(&*state)?,
+            state,
+            allows_outgoing: false,
         })
+    }
+
+    /// Lets a restore load all dumps, instead of taking the files of their volumes.
+    ///
+    /// # Errors
+    /// [`ClusterError::Guarded`] if it has no dump.
+    pub fn use_dumps(&mut self) -> Result<(), ClusterError> {
+        let Manifest { dumps, volumes, .. } = &mut self.manifest;
+        if dumps.is_empty() {
+            return Err(ClusterError::refusal("the backup has no dump", "leave out --dump"));
+        }
+        for dump in dumps {
+            dump.is_addition = false;
+            for volume in volumes.iter_mut().filter(|one| one.node == dump.node) {
+                volume.dumped |= dump.volumes.contains(&volume.name);
+            }
+        }
+        if let Storage::Repository(index) = &mut self.storage {
+            index.use_dumps();
+        }
+        Ok(())
     }
 
     /// Reads the state of an off-site backup. If the restored swarm `is_copy`, it orders no
     /// certificate, runs no scheduled job, and writes no backup.
     ///
     /// # Errors
-    /// [`ClusterError::Guarded`] if the repository cannot be opened; as [`Selector::select`].
+    /// [`ClusterError::Guarded`] if the repository cannot be opened; as [`Selector::list_matches`].
     #[doc(hidden)]
     pub async fn fetch(
         restic: &Restic<'_>,
@@ -149,15 +187,25 @@ impl Backup {
     ) -> Result<Self, ClusterError> {
         let cancel = context.cancel;
         let all = restic.list_backups(cancel).await?;
-        let listed = selector.select(&all)?;
+        let listed = selector.list_matches(&all)?[0];
         let mut index = Box::new(Index::read(restic, listed, cancel).await?);
         index.is_for_copy = is_copy;
-        let (state, manifest) = index.read_swarm(restic, cancel).await?;
+        let state = index.read_state(restic, cancel).await?;
         for error in &index.errors {
             context.events.warn("", format!("the backup is incomplete: {error}"));
         }
-        let path = format!("{:.8}", listed.id).into();
-        Ok(Self { path, storage: Storage::Repository(index), manifest, state })
+        if !listed.is_complete {
+            Box::pin(gaps::fill_gaps(&mut index, &state, &all, restic, context)).await?;
+        }
+        let manifest = index.to_manifest(&state)?;
+        let path = index.name().into();
+        Ok(Self {
+            path,
+            storage: Storage::Repository(index),
+            manifest,
+            state,
+            allows_outgoing: false,
+        })
     }
 
     /// A file does not say where it is from, so local machines get a copy.
@@ -166,6 +214,14 @@ impl Backup {
             Storage::File(_) => cluster.record().driver.features().makes_machines,
             Storage::Repository(index) => index.is_for_copy,
         }
+    }
+
+    /// Returns whether its services are kept from the world. A cluster that returns to its own backup is not a copy for that.
+    pub(crate) fn is_isolated_in(&self, cluster: &Cluster) -> bool {
+        let record = cluster.record();
+        let is_foreign = record.swarm.as_ref() != Some(&self.manifest.swarm)
+            || skep_access::store::marks::isolation(cluster.home(), &record.name).is_set();
+        self.is_copy_in(cluster) && is_foreign && !self.allows_outgoing
     }
 
     /// Returns whether an interrupted restoration has begun a copy on `nodes` although the original is wanted now, or
@@ -213,10 +269,10 @@ impl Backup {
 
     /// Keeps services from starting on the volumes that dumps fill, in the `state` from which the swarm restarts.
     pub(crate) fn hold_dumped(&self, state: &mut ManagerState) -> Result<(), ClusterError> {
-        if self.manifest.dumps.is_empty() {
+        if self.manifest.list_loaded_dumps().next().is_none() {
             return Ok(());
         }
-        // The services of an unreadable state load their dumps while they run.
+        // The services of an unreadable state only stop once the swarm runs.
         let mut nodes = schedules::read_labels(state).unwrap_or_default();
         for node in &self.manifest.nodes {
             let Some(labels) = nodes.get_mut(&node.id) else { continue };
@@ -266,88 +322,6 @@ impl Backup {
         Some(services)
     }
 
-    /// Opens the file again, and reads up to a dump, or else up to the volumes.
-    async fn skip_to(
-        &self,
-        key: &BackupKey,
-        wanted: Option<&SavedDump>,
-    ) -> Result<Reader, ClusterError> {
-        let mut reader = Reader::open(&self.path, key);
-        if Manifest::parse(&reader.read_entry(MANIFEST).await?, &self.path)? != self.manifest {
-            return Err(RecoveryError::DamagedBackup {
-                path: self.path.clone(),
-                reason: "it was replaced meanwhile".into(),
-            }
-            .into());
-        }
-        reader.read_entry(STATE).await?;
-        for dump in &self.manifest.dumps {
-            if Some(dump) == wanted {
-                break;
-            }
-            reader.copy_pieces(&dump.name_directory(), sink()).await?;
-        }
-        Ok(reader)
-    }
-
-    async fn write_dump(
-        &self,
-        cluster: &Cluster,
-        dump: &SavedDump,
-        output: DuplexStream,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
-        match &self.storage {
-            Storage::File(key) => {
-                self.skip_to(key, Some(dump))
-                    .await?
-                    .copy_pieces(&dump.name_directory(), output)
-                    .await
-            }
-            Storage::Repository(index) => {
-                Box::pin(index.write_dump(&dump.service, cluster, output, context)).await
-            }
-        }
-    }
-
-    /// Loads its dumps if the volumes of `machines` were just restored, and waits for the services that were running.
-    #[doc(hidden)]
-    pub async fn resume_services(
-        &self,
-        cluster: &Cluster,
-        machines: Option<&BTreeMap<String, MachineName>>,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
-        let context = with_services_timeout(context);
-        let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
-        Box::pin(self.continue_backups(&access, self.is_copy_in(cluster), context)).await?;
-        let counts = self.list_services().map(|all| {
-            all.into_iter().map(|service| (service.name, service.running_tasks)).collect()
-        });
-        let awaited = AwaitedServices::start(&access, counts, context).await?;
-        Box::pin(awaited.await_new_tasks(&access, context)).await?;
-        if let Some(machines) = machines {
-            // One bad dump must not keep the other services from their data.
-            let mut loaded = Ok(());
-            for dump in &self.manifest.dumps {
-                let machine = machines.get(&dump.node).map_or(&*dump.node, MachineName::as_str);
-                let volumes = &self.list_dumped(&dump.node);
-                let write: DumpWriter<'_> =
-                    &|output| Box::pin(self.write_dump(cluster, dump, output, context));
-                let load = load_dump(&access, &dump.service, machine, volumes, write, context);
-                loaded = loaded.and(Box::pin(load).await);
-            }
-            loaded?;
-            marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?;
-        }
-        schedules::release_hold(&access, context.cancel).await?;
-        Box::pin(awaited.converge(&access, context)).await?;
-        if self.manifest.volumes.iter().any(|one| is_entrance_volume(&one.name) && !one.dumped) {
-            Box::pin(awaited.request_routes(&access, context)).await?;
-        }
-        Ok(())
-    }
-
     /// Prepares the backup job of a swarm that has restarted from this backup.
     pub(crate) async fn continue_backups(
         &self,
@@ -383,8 +357,8 @@ impl Backup {
         machines: &BTreeMap<String, MachineName>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let mut reader = match &self.storage {
-            Storage::File(key) => self.skip_to(key, None).await?,
+        let mut pieces = match &self.storage {
+            Storage::File(file) => file.open().await?,
             Storage::Repository(index) => {
                 return Box::pin(index.stage_all(cluster, machines, context)).await;
             }
@@ -402,14 +376,11 @@ impl Backup {
             }
             let step =
                 context.events.step(&machine.name, format!("unpacking volume {}", volume.name));
-            let (writer, input) = duplex(BUFFER);
-            let directory = name_volume_directory(&volume.node, &volume.name);
-            let feed = reader.copy_pieces(&directory, writer);
-            step.end_with(tokio::try_join!(feed, async {
-                Ok(files.stage(input, "", context.cancel).await?)
-            }))?;
+            step.end_with(
+                pieces.stage_volume(&volume.node, &volume.name, &files, context.cancel).await,
+            )?;
         }
-        reader.finish().await
+        pieces.finish().await
     }
 
     /// Replaces volumes by the unpacked ones.
@@ -425,7 +396,8 @@ impl Backup {
             let machine = machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str);
             staged.insert((machine, &volume.name), &volume.labels);
         }
-        for ((machine, name), labels) in staged {
+        // A backup may have the volume `NAME.old`, which must not replace the earlier data of `NAME`.
+        for ((machine, name), labels) in staged.into_iter().rev() {
             let machine = cluster.machine(machine)?;
             let files = VolumeFiles::of_machine(cluster, machine, name, context.cancel).await?;
             let step =

@@ -32,7 +32,7 @@ use skep_model::{MachineName, MachineState, Role};
 use skep_swarm::{LocalNodeState, LocalState, Node, NodeState, quorum::needed};
 use tokio_util::sync::CancellationToken;
 
-pub use self::restoration::plan_restoration;
+pub use self::restoration::{plan_restoration, plan_return};
 pub(crate) use self::survivors::{find_leading_manager, read_surviving_state};
 use super::swarm::{Recovery, Source, clear_marks};
 use crate::{backup::Backup, replacement_mark::check_replaced};
@@ -77,6 +77,7 @@ pub async fn check_recovered(
 ) -> Result<(), ClusterError> {
     check_replaced(cluster)?;
     check_interruption(cluster, survey)?;
+    marks::check_restored(cluster)?;
     let examination = Examination { cluster, survey, cancel };
     if survey.swarms.iter().all(|swarm| swarm.managers.is_empty()) {
         for (machine, local) in examination.list_members() {
@@ -160,13 +161,12 @@ pub async fn plan_recovery(
     let record = cluster.record();
     let moved = examination.find_moved(&options.addresses).await?;
     let quorum = examination.find_quorum(&moved);
-    if quorum.is_some() {
-        crate::backup::check_dumps_loaded(cluster)?;
-    }
+    // A replacement of machines runs a recovery, too.
+    let restore = crate::restore_mark::load(cluster)?.filter(|_| options.placed.is_none());
     let mut recovery = match (&mark, quorum) {
         (Some(mark), Some(quorum)) => examination.plan_completion(mark, quorum, &moved)?,
         (None, Some((manager, nodes))) => match examination.plan_rejoins(manager, nodes, &moved) {
-            recovery if recovery.joining.is_empty() => return Ok(None),
+            recovery if recovery.joining.is_empty() && restore.is_none() => return Ok(None),
             recovery => recovery,
         },
         (None, None) if examination.list_members().is_empty() && record.swarm.is_none() => {
@@ -200,6 +200,11 @@ pub async fn plan_recovery(
             Recovery { gone, ..recovery }
         }
     };
+    recovery.abandons_restore = restore.is_some();
+    recovery.findings.extend(restore.map(|restore| {
+        let text = format!("the restore of backup {} is abandoned", restore.backup.display());
+        (text, "unfinished volumes get their earlier data back")
+    }));
     recovery.addresses.clone_from(&options.addresses);
     let moves = moved.into_iter().map(|(machine, address)| {
         (RecoveryError::AddressChanged { machine, address }.to_string(), "")

@@ -38,4 +38,5 @@ pub mod rejoin;
 #[doc(hidden)]
 pub mod replacement;
 mod replacement_mark;
+mod restore_mark;
 pub mod swarm;

@@ -62,6 +62,8 @@ pub struct ReplacementOptions {
     pub keep: Vec<String>,
     /// The volumes that come from a backup, although a surviving machine has a copy.
     pub restore: Vec<String>,
+    /// Whether services load their dumps, instead of getting the files of their volumes.
+    pub uses_dumps: bool,
     pub unlock_key: Option<SecretString>,
     /// The backups to choose from, instead of all.
     #[doc(hidden)]
@@ -172,7 +174,8 @@ impl ReplacementRequest {
             } else {
                 Vec::new()
             },
-            catalog: repository.map(|one| Ok(Catalog::new(one.map_err(describe)?, selector))),
+            catalog: repository
+                .map(|one| Ok(Catalog::new(one.map_err(describe)?, selector, options.uses_dumps))),
             proxy: file.map(|file| file.read_proxy(&record.publish, user).map_err(describe)),
             options,
             spec,
@@ -189,7 +192,8 @@ impl ReplacementRequest {
     #[doc(hidden)]
     #[must_use]
     pub fn with_repository(self, repository: skep_deploy::backups::Repository) -> Self {
-        Self { catalog: Some(Ok(Catalog::new(repository, Selector::Newest))), ..self }
+        let catalog = Catalog::new(repository, Selector::Newest, self.options.uses_dumps);
+        Self { catalog: Some(Ok(catalog)), ..self }
     }
 
     fn open_catalog(&self) -> Result<Option<&Catalog>, ClusterError> {

@@ -18,12 +18,14 @@ use serde_json::{Value, json};
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     certificates::lifetimes::machine_lifetimes,
+    connect::nodes::SwarmAccess,
     state::{
         readiness::NodeWait,
         stale_nodes,
         survey::{ELECTION_TIMEOUT, survey},
     },
     store::marks::{self, NodeAddresses, Recovering, RecoveryStage, Replaced},
+    team::publish_state,
 };
 use skep_context::{Context, Polled, break_if, deadline_after, poll_for, scaled};
 use skep_data::{
@@ -31,8 +33,10 @@ use skep_data::{
     volumes::{VolumeFiles, label_node},
 };
 use skep_guest::Command;
+use skep_lifecycle::network::isolation::{remove_host_services, set_isolation};
 use skep_model::{MachineName, Role, Span};
-use skep_service::pins::HERE;
+use skep_node::backup::dumps::DumpCommands;
+use skep_service::{Services, pins::HERE};
 use skep_swarm::{LocalState, NodeId, NodeUpdate, Swarm};
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +45,10 @@ use super::{
     pins::{Corrections, Successors, compare_pins, read_disks},
     redirect::{warn_of_routing_mesh, with_redirected_workers},
 };
-use crate::backup::{Backup, schedules::begin_backup_generation};
+use crate::{
+    backup::{AwaitedServices, Backup, schedules::begin_backup_generation, with_services_timeout},
+    restore_mark,
+};
 
 /// A worker tries each lost manager before it finds the remaining one.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(180);
@@ -88,6 +95,16 @@ pub struct Recovery {
     pub(crate) replaced_state: Option<Arc<ManagerState>>,
     /// The volumes whose pins the caller sets afterwards.
     pub(crate) placed: BTreeSet<String>,
+    /// The services whose dumps a restoration must load.
+    pub dumps: BTreeSet<String>,
+    /// The dump commands of the services that a restoration replaces.
+    pub(crate) corrections: BTreeMap<String, DumpCommands>,
+    /// Whether a restoration replaces a swarm that has objects, so that a failure has something to return to.
+    pub(crate) replaces_objects: bool,
+    /// Whether a restoration keeps the services from the world.
+    pub(crate) isolates: bool,
+    /// Whether it ends an unfinished restore.
+    pub(crate) abandons_restore: bool,
 }
 
 /// Where a manager gets the swarm's state from.
@@ -144,6 +161,11 @@ impl Recovery {
             replaced: None,
             replaced_state: None,
             placed: BTreeSet::new(),
+            dumps: BTreeSet::new(),
+            corrections: BTreeMap::new(),
+            replaces_objects: false,
+            isolates: false,
+            abandons_restore: false,
         }
     }
 
@@ -163,12 +185,15 @@ impl Recovery {
 
     /// Unpacks the volumes of a backup, and stores what cannot be observed after the nodes have left.
     pub async fn begin(&self, cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
+        let unfinished = restore_mark::load(cluster)?;
         let begun = async {
             if let Source::Backup(backup, Some(machines)) = &self.source {
+                Box::pin(backup.begin_restore(cluster, machines, context.cancel)).await?;
                 Box::pin(backup.stage_volumes(cluster, machines, context)).await?;
                 backup.supply_machines(cluster, &self.leaving, context).await?;
             }
-            self.write_marks(cluster)
+            self.write_marks(cluster)?;
+            Box::pin(publish_state(cluster.home(), &cluster.record().name)).await
         };
         let begun = begun.await;
         if begun.is_err() {
@@ -179,6 +204,10 @@ impl Recovery {
                     let text = format!("the unpacked copy of volume {name} stays: {error}");
                     context.events.warn(&machine, text);
                 }
+            }
+            // On new hosts, the mark keeps a deployment from starting without the data.
+            if self.replaces_objects {
+                restore_mark::store(cluster, unfinished).await?;
             }
         }
         begun
@@ -266,7 +295,7 @@ impl Recovery {
             files.discard_staged(cancel).await?;
             Box::pin(files.undo_commit(&volume.existing, context)).await?;
         }
-        self.mark_pending_dumps(cluster)?;
+        Box::pin(self.update_isolation(cluster, context)).await?;
         let step = context.events.step(&machine.name, "restarting the swarm");
         let restarted = Box::pin(async {
             if let Some(mut state) = self.source.state().cloned() {
@@ -281,7 +310,8 @@ impl Recovery {
                 update_mark(cluster, |mark| {
                     mark.stage = RecoveryStage::Restarting;
                     mark.replaced = mark.replaced.take().filter(|_| is_restoration);
-                })?;
+                })
+                .await?;
                 state.write_to(cluster, machine, cancel).await?;
             }
             if !matches!(self.source, Source::Restarted) {
@@ -290,6 +320,9 @@ impl Recovery {
                 with_redirected_workers(cluster, machine, restart, context).await?;
             }
             swarm.nodes_once_led(scaled(ELECTION_TIMEOUT), cancel).await?;
+            if self.isolates {
+                remove_host_services(&Services::new(swarm.engine()), context).await?;
+            }
             self.inherit_settings(&swarm, cancel).await?;
             if self.has_unchecked_pins {
                 correct_pins(cluster, &swarm, context).await?;
@@ -305,10 +338,12 @@ impl Recovery {
             // Only a restoration must be told from a new one, which would replace the swarm again.
             let mark = marks::recovery(cluster.home(), &cluster.record().name);
             if mark.get()?.is_some_and(|mark| mark.backup.is_some()) {
+                restore_mark::update(cluster, |mark| mark.has_replaced = true).await?;
                 update_mark(cluster, |mark| {
                     mark.stage = RecoveryStage::Joining;
                     mark.replaced = None;
-                })?;
+                })
+                .await?;
                 return Ok(skep_store::file::remove(&mark.attachment())?);
             }
             Ok(mark.clear_with_attachment()?)
@@ -317,17 +352,39 @@ impl Recovery {
         step.end_with(restarted)
     }
 
-    /// Records whether the swarm starts with volumes that wait for dumps.
-    fn mark_pending_dumps(&self, cluster: &Cluster) -> Result<(), ClusterError> {
-        let mark = marks::pending_dumps(cluster.home(), &cluster.record().name);
-        match &self.source {
-            Source::Backup(backup, Some(_)) if !backup.manifest.dumps.is_empty() => {
-                mark.set(marks::PendingDumps { backup: backup.path.clone() })?;
+    /// Waits for the services that ran in the state from which the swarm has restarted.
+    pub async fn await_services(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let context = with_services_timeout(context);
+        let access = &SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        let stored =
+            self.source.state().and_then(|state| state.read_objects().ok()?.list_services());
+        let counts =
+            stored.map(|all| all.into_iter().map(|one| (one.name, one.running_tasks)).collect());
+        let awaited = AwaitedServices::start(access, counts, context).await?;
+        Box::pin(awaited.await_new_tasks(access, context)).await?;
+        Box::pin(awaited.converge(access, context)).await
+    }
+
+    /// Isolates a copy before its first task. Any other swarm that replaces a copy ends the isolation.
+    async fn update_isolation(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let isolated =
+            marks::isolation(cluster.home(), &cluster.record().name).get()?.map(|mark| mark.swarm);
+        let swarm = match (&self.source, &self.replaced) {
+            (Source::Backup(backup, Some(_)), _) => {
+                self.isolates.then_some(&*backup.manifest.swarm)
             }
-            _ if self.replaced.is_some() => mark.clear()?,
-            _ => {}
-        }
-        Ok(())
+            (_, Some(earlier)) if earlier.swarm != isolated => None,
+            _ => return Ok(()),
+        };
+        set_isolation(cluster, swarm, context).await
     }
 
     /// Gives the manager the labels and the availability of the node that it displaces, and removes that.
@@ -394,18 +451,24 @@ impl Recovery {
             warn_of_routing_mesh(&self.manager, context);
         }
         found.save_in(cluster.home(), &cluster.record().name, |_| {})?;
+        if self.abandons_restore {
+            let cluster = &Cluster::open(cluster.home(), &cluster.record().name)?;
+            Box::pin(restore_mark::abandon(cluster, context)).await?;
+        }
         clear_marks(cluster, cancel).await
     }
 }
 
-fn update_mark(
+/// The hosts get the change at once, so that a colleague continues from there.
+async fn update_mark(
     cluster: &Cluster,
     change: impl FnOnce(&mut Recovering),
 ) -> Result<(), ClusterError> {
     let mark = marks::recovery(cluster.home(), &cluster.record().name);
     let Some(mut recovering) = mark.get()? else { return Ok(()) };
     change(&mut recovering);
-    Ok(mark.set(recovering)?)
+    mark.set(recovering)?;
+    Box::pin(publish_state(cluster.home(), &cluster.record().name)).await
 }
 
 /// Clears the marks of a recovery whose nodes have all joined, and removes what an abandoned restoration has unpacked.
@@ -502,7 +565,7 @@ async fn compact_log(
 ) -> Result<(), ClusterError> {
     let before: Value = swarm.engine().get_json("/swarm", &[], cancel).await?;
     let raft = marked.unwrap_or(&before["Spec"]["Raft"]);
-    update_mark(cluster, |mark| mark.raft = Some(raft.clone()))?;
+    update_mark(cluster, |mark| mark.raft = Some(raft.clone())).await?;
     swarm
         .set_raft_options(&json!({"SnapshotInterval": 1, "LogEntriesForSlowFollowers": 1}), cancel)
         .await?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use skep_node::backup::REPLACES_LABEL;
 
 use crate::{
     api::{Mount, MountKind, ServiceSpec, clean_path, raw_spec},
@@ -83,6 +84,8 @@ pub struct DataEdit {
     pub unpinned: BTreeSet<String>,
     /// Labels with their paths.
     pub labels: Vec<(&'static str, BTreeSet<String>)>,
+    /// Whether the service gets the label with which backups save its files beside its dump.
+    pub allows_pause: bool,
 }
 
 impl DataEdit {
@@ -112,6 +115,9 @@ impl DataEdit {
         }
         for (label, paths) in &self.labels {
             write_paths(spec, label, paths.iter().map(String::as_str));
+        }
+        if self.allows_pause && !typed.labels.contains_key(REPLACES_LABEL) {
+            spec["Labels"][REPLACES_LABEL] = "".into();
         }
     }
 }

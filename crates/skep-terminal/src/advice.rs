@@ -336,6 +336,7 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
         Advice::KeepVolumes(service) => ("; ", format!("keep it with `skep service restart {service}`, or call it scratch (volumes.md#mark-a-path-as-scratch)")),
         Advice::ChooseCopy { label, node, service } => ("; ", format!("choose a node's copy with `skep node update --label-add {label} {node}`, and run `skep service restart {service}`")),
         Advice::SaveDirectories { label, service } => ("; ", format!("add it with `skep service update --label-add {label} {service}`, or exclude it (volumes.md#mark-a-path-as-scratch)")),
+        Advice::SaveFiles(service) => ("; ", format!("accept a short pause for them with `skep service update --label-add skep.backup.replaces= {service}`, or write `replaces` (backups.md#back-up-a-database)")),
         Advice::RestoreDirectory(path) => ("; ", format!("mount its disk, or run `skep backup restore --volume {path}`")),
         Advice::RemoveService(name) => {
             ("; ", format!("remove it first: `skep service rm {name}`"))

@@ -279,6 +279,12 @@ impl From<ClusterError> for Failure {
             ClusterError::Backup { .. } => Failure::of(Exit::Failed, &error).with_fix(
                 "correct that, and run `skep backup now`; `skep service logs skep-backup_job` has details",
             ),
+            ClusterError::RestoreCommand { service, has_files, .. } => {
+                let files = if *has_files { "leave out --dump to restore the files, or " } else { "" };
+                Failure::of(Exit::Failed, &error).with_fix(format!(
+                    "{files}correct the restore command with `skep service update --detach --container-label-add skep.backup.restore=COMMAND {service}`; then restore again"
+                ))
+            }
             ClusterError::Alert { .. } => Failure::of(Exit::Failed, &error)
                 .with_fix("check the URLs in [alerts], which include the topic; the nodes use a changed URL only after `skep up`"),
             ClusterError::NodeProgram { fix, .. } => {

@@ -48,7 +48,7 @@ fn compiles() {
     is_send(any::<&skep::ClusterHandle>().deploy(any(), ""));
     is_send(any::<&skep::ClusterHandle>().load_images(any()));
     is_send(any::<&skep::Skep>().apply_file(any(), ""));
-    is_send(skep_cluster::create_from_snapshot(any(), any(), any(), any(), any()));
+    is_send(skep_cluster::create_from_snapshot(any(), any(), any(), any(), any(), any()));
     is_send(skep_cluster::support::SupportArchive::add_reports(any(), any(), any(), any(), any()));
     is_send(skep_dashboard::deploy::deploy(any(), any(), any(), any(), any()));
     is_send(any::<&skep_service::Services>().follow(any()));

@@ -46,6 +46,17 @@ pub(crate) fn clones_are_isolated_on_qemu() {
     let of = |swarm: &str, words: &str| lab.skep(words).args(["--name", swarm]);
     let is_marked = |swarm| of(swarm, "config ls").succeeds().stdout.contains("skep-copy");
     assert_eq!(swarms.map(is_marked), [false, true, true, true]);
+    let is_held =
+        |swarm| of(swarm, "node inspect manager1").succeeds().stdout.contains("skep.schedules");
+    assert_eq!(swarms.map(is_held), [false, true, true, true]);
+    // A guest reaches this host's loopback at the address of its gateway.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let connect =
+        format!("timeout 5 bash -c ': >/dev/tcp/198.51.100.2/{port}' && echo reached || true");
+    let reaches =
+        |swarm| inside(&lab, swarm, "manager1", &connect).succeeds().stdout.contains("reached");
+    assert_eq!([lab.cluster(), "lesson1"].map(reaches), [true, false]);
     of("lesson1", "service rm web").succeeds();
     of("lesson2", "machine rm --force worker1").succeeds();
     for (swarm, services, nodes) in [("lesson1", 1, 2), ("lesson2", 2, 1), ("lesson3", 2, 2)] {

@@ -172,6 +172,8 @@ fn main() -> ExitCode {
         outages_hide_no_fault_and_undo_no_fix,
         changes_of_an_admin_are_repaired,
         backups_have_volumes_that_belong_together,
+        the_manuals_dumps_have_all_databases_and_roles,
+        no_dump_and_no_failed_restore_costs_data,
         edits_cost_no_data,
         debian_12_gets_its_engine,
         distant_hosts_get_each_layer_once,

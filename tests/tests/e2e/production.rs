@@ -44,6 +44,8 @@ const SERVERS: &str = include_str!("../../fixtures/sessions/servers.sh");
 const LOST_DATABASE: &str = include_str!("../../fixtures/sessions/example-lost.md");
 const REPLACEMENTS: &str = include_str!("../../fixtures/sessions/replacements.md");
 const BACKUP_VOLUMES: &str = include_str!("../../fixtures/sessions/backup-volumes.md");
+const DUMPS: &str = include_str!("../../fixtures/sessions/dumps.md");
+const DUMP_COMMANDS: &str = include_str!("../../fixtures/sessions/dump-commands.md");
 const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md");
 const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
 const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
@@ -146,6 +148,24 @@ pub(crate) fn backups_have_volumes_that_belong_together() {
     on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         as_ann.follow(BACKUP_VOLUMES);
+    });
+}
+
+pub(crate) fn the_manuals_dumps_have_all_databases_and_roles() {
+    let page =
+        include_str!("../../../docs/backups.md").split_once("## Back up a database").unwrap().1;
+    let services = page.split_once("```yaml\n").unwrap().1.split_once("```").unwrap().0;
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        let _databases = ["postgres-17", "mariadb-11"].map(|name| BaseImage::import(lab, name));
+        as_ann.follow(&format!("```yaml\n# compose.yaml\n{services}```\n{DUMP_COMMANDS}"));
+    });
+}
+
+pub(crate) fn no_dump_and_no_failed_restore_costs_data() {
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(DUMPS);
     });
 }
 

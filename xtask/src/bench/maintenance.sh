@@ -33,7 +33,7 @@ await_swarm() {
     await has_tasks
 }
 
-backup() { skep swarm backup --no-encryption swarm.tar; }
+backup() { skep swarm backup --state-only --no-encryption swarm.tar; }
 
 backup_by_hand() {
     on_manager 'sudo sv -w 60 stop docker >&2 && sudo tar -C /var/lib/docker -cz swarm && sudo sv start docker >&2' >swarm.tgz

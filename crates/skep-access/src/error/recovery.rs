@@ -28,6 +28,9 @@ pub enum RecoveryError {
     /// With a `backup`, it was the restoration of that file.
     #[error("the swarm's recovery was interrupted")]
     Interrupted { backup: Option<PathBuf> },
+    /// `volumes` are those of a restore of single volumes.
+    #[error("the restore of backup {} is unfinished", .backup.display())]
+    RestoreUnfinished { backup: PathBuf, is_data_only: bool, volumes: Vec<String> },
     #[error("the swarm's recovery was interrupted, and {manager} has started another swarm since")]
     OtherSwarm { manager: MachineName },
     #[error(

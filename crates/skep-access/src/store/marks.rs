@@ -5,6 +5,7 @@
 //! |---|---|---|
 //! | [`addresses`] | the addresses of a node that leaves to join again | `recovery::addresses` |
 //! | `certificate_orders` | the certificates that this store has had Let's Encrypt issue; it stays | `proxy::rate_limit` |
+//! | [`clone`] | a clone has not run yet, so its schedules are not suspended | `machines::clone_secrets` |
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
 //! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::previous_versions` |
@@ -12,15 +13,16 @@
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`foreign_login`] | the host's login is still that of the colleague who has added it | `machines::attach` |
 //! | [`gone`] | the swarm has continued without this manager | `recovery::gone` |
+//! | [`isolation`] | the swarm is a restored copy whose containers must not reach the world; it stays | `network::isolation` |
 //! | [`issuer`] | the store whose CA a host's engine trusts; it stays | `machines::adopt` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
-//! | `pending_dumps` | a restoration has emptied volumes, and has not loaded all dumps | `backup::dumps` |
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
 //! | `proxy` | the proxy has had rules or several entrances, so earlier releases refuse the cluster; it stays | `earlier_releases` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | `replacement` | machines are being replaced, with the place and the source of each volume | `recovery::replacement` |
+//! | [`restore`] | a backup is being restored, with the earlier data of its volumes | `recovery::restore_mark` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //! | `sources` | the project, the commit and the person that each stack is from; it stays | `ownership` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
@@ -46,7 +48,7 @@ use skep_store::{
 };
 use skep_swarm::{Availability, NodeId};
 
-use crate::{ClusterRecord, Home};
+use crate::{Cluster, ClusterError, ClusterRecord, Home, error::RecoveryError};
 
 /// The newest schema of the files.
 const SCHEMA: u64 = 1;
@@ -209,17 +211,87 @@ pub fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
     Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
 }
 
-/// The backup whose dumps a swarm still needs.
-#[doc(hidden)]
-#[derive(Debug, Serialize, Deserialize)]
-pub struct PendingDumps {
+/// A restore that has begun. The command that finishes or abandons it removes the mark.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Restoring {
+    /// The absolute path of a file, or the ID of an off-site backup.
     pub backup: PathBuf,
+    #[serde(default)]
+    pub scope: RestoreScope,
+    /// Whether the swarm has restarted from the backup, or has lost its data to that of the backup.
+    #[serde(default)]
+    pub has_replaced: bool,
+    /// The volumes that go back if the restore fails or is abandoned.
+    #[serde(default)]
+    pub volumes: Vec<EarlierData>,
+    /// The services whose dumps are not loaded yet.
+    #[serde(default)]
+    pub dumps: BTreeSet<String>,
 }
 
-/// The mark of a restored swarm whose services lack their data.
-#[doc(hidden)]
-pub fn pending_dumps(home: &Home, cluster: &ClusterName) -> Mark<PendingDumps> {
+/// What a restore replaces.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreScope {
+    /// The swarm's state and all volumes.
+    #[default]
+    Swarm,
+    /// The volumes of a cluster file's stacks.
+    Data,
+    /// Single volumes.
+    Volumes,
+}
+
+/// A volume before a restore.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct EarlierData {
+    pub machine: MachineName,
+    pub name: String,
+    /// The volumes and paths of the machine that cannot get its earlier files, because they existed.
+    pub existing: BTreeSet<String>,
+    pub has_files: bool,
+    /// Whether its services could run: it had files, or they were using it empty.
+    pub is_usable: bool,
+}
+
+/// The mark of an unfinished restore.
+pub fn restore(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
+    Mark::at(home.layout().cluster(cluster).directory().join("restore.json"))
+}
+
+/// Refuses a cluster with an unfinished restore, in which a new task could start on an empty volume.
+///
+/// # Errors
+/// [`RecoveryError::RestoreUnfinished`].
+pub fn check_restored(cluster: &Cluster) -> Result<(), ClusterError> {
+    let Some(mark) = restore(cluster.home(), &cluster.record().name).get()? else { return Ok(()) };
+    let named = mark.volumes.into_iter().filter(|_| mark.scope == RestoreScope::Volumes);
+    let volumes = named.map(|one| one.name).collect();
+    let is_data_only = mark.scope == RestoreScope::Data;
+    Err(RecoveryError::RestoreUnfinished { backup: mark.backup, is_data_only, volumes }.into())
+}
+
+/// The first form of [`restore`], which only has the backup. The hosts never get it, so it only counts while the swarm
+/// confirms it.
+pub fn pending_dumps(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
     Mark::at(home.layout().cluster(cluster).directory().join("pending-dumps.json"))
+}
+
+/// A copy that is isolated.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Isolated {
+    /// The ID of the swarm in its backup.
+    pub swarm: String,
+}
+
+/// The mark of a cluster whose machines must have the rules that isolate it.
+pub fn isolation(home: &Home, cluster: &ClusterName) -> Mark<Isolated> {
+    Mark::at(home.layout().cluster(cluster).directory().join("isolation.json"))
+}
+
+/// The mark of a clone whose swarm does not know yet that it is one.
+pub fn clone(home: &Home, cluster: &ClusterName) -> Mark {
+    Mark::at(home.layout().cluster(cluster).directory().join("clone.json"))
 }
 
 /// The path of a cluster file.

@@ -25,13 +25,15 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 6] = [
+const CLUSTER_FILES: [&str; 8] = [
+    "isolation.json",
     "last-backup.json",
     "network.json",
     "protected.json",
     "proxy.json",
     "recovery.json",
     "replacement.json",
+    "restore.json",
 ];
 
 /// The same for each machine.

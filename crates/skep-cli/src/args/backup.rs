@@ -31,9 +31,9 @@ pub enum Backup {
     /// Restore the whole cluster, or single volumes
     ///
     /// If the cluster does not exist, its machines are created first. Replaced data stays as NAME.old. On local machines
-    /// or with --from, the whole cluster becomes a copy that orders no certificate, runs no scheduled job, and writes no
-    /// backup. --volume only replaces data. If some hosts have survived, it keeps their data as `node replace` does, unless
-    /// you add --force.
+    /// or with --from, the whole cluster becomes a copy that orders no certificate, runs no scheduled job, writes no
+    /// backup, and reaches nothing outside. --volume only replaces data. If some hosts have survived, it keeps their data
+    /// as `node replace` does, unless you add --force.
     #[command(arg = super::total_timeout())]
     Restore(RestoreArgs),
 }
@@ -60,12 +60,18 @@ pub struct RestoreArgs {
     pub volume: Vec<String>,
     #[command(flatten)]
     pub source: Source,
+    /// Load the services' dumps instead of their files
+    #[arg(long)]
+    pub dump: bool,
     /// Restore only the data, and deploy the cluster file onto it
     #[arg(long, conflicts_with = "volume")]
     pub data_only: bool,
     /// Continue as the original cluster, not as a copy
     #[arg(long, conflicts_with = "volume")]
     pub take_over: bool,
+    /// Let the services of a copy connect to the outside
+    #[arg(long, conflicts_with = "volume")]
+    pub allow_outgoing: bool,
     /// Replace a swarm that runs, or may run
     #[arg(long, short, conflicts_with = "volume")]
     pub force: bool,

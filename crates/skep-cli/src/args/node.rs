@@ -135,6 +135,9 @@ pub struct ReplaceArgs {
     /// Prefer the backup of this volume to a copy (repeatable)
     #[arg(long, value_name = "VOLUME")]
     pub restore: Vec<String>,
+    /// Load the services' dumps instead of their files
+    #[arg(long)]
+    pub dump: bool,
     /// Start without the data that no backup has
     #[arg(long)]
     pub accept_data_loss: bool,

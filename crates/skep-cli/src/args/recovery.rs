@@ -13,14 +13,17 @@ use super::{DryRun, parse_timeout};
 pub struct BackupArgs {
     /// Backup file
     pub file: PathBuf,
-    /// Include the volumes of all nodes
+    /// Include the volumes of all nodes [default]
     #[arg(long)]
     pub volumes: bool,
+    /// Leave out all volumes
+    #[arg(long, conflicts_with_all = ["volumes", "max_pause", "no_pause"])]
+    pub state_only: bool,
     /// Limit for pausing the writers of a volume
-    #[arg(long, requires = "volumes", value_parser = parse_timeout, default_value = "30s", value_name = "TIME")]
+    #[arg(long, value_parser = parse_timeout, default_value = "30s", value_name = "TIME")]
     pub max_pause: Duration,
     /// Copy volumes while they change; unsafe for databases
-    #[arg(long, requires = "volumes", conflicts_with = "max_pause")]
+    #[arg(long, conflicts_with = "max_pause")]
     pub no_pause: bool,
     /// Encrypt for a public key of age (repeatable)
     #[arg(long, value_name = "KEY", conflicts_with = "passphrase_file")]
@@ -29,7 +32,7 @@ pub struct BackupArgs {
     #[arg(long, conflicts_with_all = ["recipient", "passphrase_file"])]
     pub no_encryption: bool,
     /// Test an existing backup on a temporary machine
-    #[arg(long, conflicts_with_all = ["volumes", "max_pause", "no_pause", "recipient", "no_encryption", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["volumes", "state_only", "max_pause", "no_pause", "recipient", "no_encryption", "dry_run"])]
     pub verify: bool,
     #[command(flatten)]
     pub key: KeyArgs,
@@ -44,6 +47,12 @@ pub struct BackupArgs {
 pub struct RestoreArgs {
     /// Backup file
     pub file: PathBuf,
+    /// Load the services' dumps instead of their files
+    #[arg(long)]
+    pub dump: bool,
+    /// Let the services of a copy connect to the outside
+    #[arg(long)]
+    pub allow_outgoing: bool,
     /// Replace a swarm that runs, or may run
     #[arg(long, short)]
     pub force: bool,

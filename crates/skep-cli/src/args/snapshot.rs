@@ -68,6 +68,9 @@ pub struct Clone {
     /// Keep the original's keys, certificates and join tokens
     #[arg(long)]
     pub same_identity: bool,
+    /// Let the copy connect to the outside
+    #[arg(long)]
+    pub allow_outgoing: bool,
     /// Timeout for machines to become ready
     #[arg(long, value_parser = parse_timeout, default_value = "5m", value_name = "TIME", env = TIMEOUT_VARIABLE, hide_env_values = true)]
     pub timeout: Duration,

@@ -21,6 +21,9 @@ pub struct UpgradeArgs {
     /// Upgrade a temporary clone instead (qemu)
     #[arg(long)]
     pub rehearse: bool,
+    /// Let that clone connect to the outside
+    #[arg(long, requires = "rehearse")]
+    pub allow_outgoing: bool,
     /// Skip confirmation
     #[arg(long, short)]
     pub yes: bool,

@@ -86,18 +86,20 @@ async fn restore_volumes(
 ) -> Result<(), Failure> {
     let cluster = context.cluster()?;
     let operation = context.operation().within(read_convergence_timeout());
-    let restoration = Box::pin(VolumeRestoration::plan_all(
+    let restoration = Box::pin(VolumeRestoration::plan(
         &cluster,
         repository,
         selector,
         &args.volume,
+        args.dump,
         operation,
     ));
     let restoration = match restoration.await {
         Ok(restoration) => restoration,
         Err(error) => return Err(context.explain(error).await),
     };
-    let places = restoration.list_places();
+    let mut places = restoration.list_places();
+    places.retain(|place| restoration.is_requested(&place.name));
     let change = change::restore_volume(&cluster, restoration, operation);
     context.session().show_plan(&change.plan().await?)?;
     if args.dry.dry_run {

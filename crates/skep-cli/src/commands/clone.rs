@@ -1,6 +1,9 @@
 //! `skep clone`: copies of clusters.
 
-use skep_cluster::{change, snapshots::clones::Identity};
+use skep_cluster::{
+    change,
+    snapshots::clones::{CloneOptions, Identity},
+};
 use skep_terminal::reports::lifecycle::describe_clones;
 
 use super::dry_run;
@@ -17,9 +20,9 @@ pub(super) async fn run(context: &Context, args: args::Clone) -> Result<(), Fail
             .map_err(|error: skep_model::NameError| Failure::usage(error.to_string()))?,
     };
     let identity = if args.same_identity { Identity::Same } else { Identity::New };
+    let options = CloneOptions { identity, allows_outgoing: args.allow_outgoing };
     let operation = context.operation().within(args.timeout);
-    let clone =
-        change::clone_cluster(&home, &of, args.from.as_deref(), &names, identity, operation);
+    let clone = change::clone_cluster(&home, &of, args.from.as_deref(), &names, options, operation);
     let Some(made) = dry_run::execute(context, args.dry, clone).await? else { return Ok(()) };
     context.say(&describe_clones(&of, &names, &made.awake, &made.at_rest));
     Ok(())

@@ -168,7 +168,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
         spec.skips_down_hosts = args.skip_down_hosts;
         for deployment in &mut spec.deployments {
             deployment.options.allows_second_writer = args.allow_second_writer;
-            deployment.options.may_add_directories = true;
+            deployment.options.may_extend_backups = true;
         }
         Ok(())
     };
@@ -403,7 +403,7 @@ impl<'a> FileUp<'a> {
         spec.skips_down_hosts = self.args.skip_down_hosts;
         for deployment in &mut spec.deployments {
             deployment.options.allows_second_writer = self.args.allow_second_writer;
-            deployment.options.may_add_directories =
+            deployment.options.may_extend_backups =
                 self.args.yes || std::io::IsTerminal::is_terminal(&std::io::stdin());
         }
         spec.remove_failed = !self.args.keep_failed;

@@ -71,7 +71,8 @@ async fn apply_flags(context: &Context, args: Up) -> Result<(), Failure> {
         return print_preview(context, &preview(&home, &name, &spec, operation).await?);
     }
     if let Some(from) = &args.from
-        && let Some(report) = create_from_snapshot(&home, &name, from, &spec, operation).await?
+        && let Some(report) =
+            create_from_snapshot(&home, &name, from, &spec, args.allow_outgoing, operation).await?
     {
         context.say(&format_summary(&home, &report));
         return Ok(());

@@ -63,8 +63,13 @@ async fn rehearse(
     args: &UpgradeArgs,
 ) -> Result<(), Failure> {
     let unchanged = format!("cluster {} is unchanged", cluster.record().name);
-    let rehearsed =
-        change::rehearse_upgrade(cluster, wanted, context.operation().within(args.timeout)).await;
+    let rehearsed = change::rehearse_upgrade(
+        cluster,
+        wanted,
+        args.allow_outgoing,
+        context.operation().within(args.timeout),
+    )
+    .await;
     let rehearsal = rehearsed.map_err(|error| match Failure::from(error) {
         failure if matches!(failure.exit, Exit::Interrupted | Exit::Preflight) => failure,
         failure => {

@@ -84,14 +84,12 @@ pub fn restore_with_project<'a>(
     Change::new(Executor::of_cluster(cluster, context), move || async move {
         let mut recovery = plan_restoration(cluster, backup, force, context.cancel).await?;
         let supplies = plan_supplies(cluster, backup, &mut recovery, project, context).await?;
-        let machines = match &recovery.source {
-            Source::Backup(_, machines) => machines.clone(),
-            _ => None,
-        };
+        let resumption =
+            Operation::ResumeServices { backup: backup.clone(), recovery: recovery.clone().into() };
         let mut phases = list_recovery_phases(recovery);
         // A build can fail, so it directly follows the findings, before anything is replaced.
         phases.insert(1, Operation::SupplyMachines(supplies.into()).into());
-        phases.push(Operation::ResumeServices { backup: backup.clone(), machines }.into());
+        phases.push(resumption.into());
         Ok(phases)
     })
     .claiming(Locks::Cluster { waits: false })

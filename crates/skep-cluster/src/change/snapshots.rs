@@ -6,7 +6,7 @@ use skep_access::{Cluster, Home};
 use skep_context::Context;
 use skep_lifecycle::snapshots::{
     Snapshot,
-    clones::{Copies, Identity},
+    clones::{CloneOptions, Copies},
     find,
 };
 use skep_model::ClusterName;
@@ -67,11 +67,11 @@ pub fn clone_cluster<'a>(
     of: &ClusterName,
     snapshot: Option<&str>,
     names: &[ClusterName],
-    identity: Identity,
+    options: CloneOptions,
     context: Context<'a>,
 ) -> Change<'a, Copies> {
     let snapshot = snapshot.map(str::to_owned);
     let names = names.to_vec();
-    let operation = Operation::CloneCluster { snapshot, names, identity, now: since_epoch(home) };
+    let operation = Operation::CloneCluster { snapshot, names, options, now: since_epoch(home) };
     Change::of_phase(Executor::new(home, of, context), operation)
 }

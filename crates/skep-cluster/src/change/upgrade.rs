@@ -12,7 +12,10 @@ use skep_access::{
 use skep_context::Context;
 use skep_deploy::images::plan_copies_for_drain;
 use skep_lifecycle::{
-    snapshots::{check_driver, clones::Identity},
+    snapshots::{
+        check_driver,
+        clones::{CloneOptions, Identity},
+    },
     upgrade::{
         NodeUpgrade, UpgradedNode,
         plan::{NewestVersions, plan_upgrades},
@@ -111,7 +114,8 @@ pub struct Rehearsal {
     pub services: BTreeMap<String, bool>,
 }
 
-/// Upgrades a clone of a cluster, waits for its services, and removes it.
+/// Upgrades a clone of a cluster, waits for its services, and removes it. The clone is isolated unless it
+/// `allows_outgoing` connections.
 ///
 /// # Errors
 /// Those of [`clone_cluster`] and [`upgrade`]; [`ClusterError::SeveralNotConverged`] with the services that run in the
@@ -119,6 +123,7 @@ pub struct Rehearsal {
 pub async fn rehearse_upgrade(
     cluster: &Cluster,
     wanted: &EngineVersions,
+    allows_outgoing: bool,
     context: Context<'_>,
 ) -> Result<Rehearsal, ClusterError> {
     let home = cluster.home();
@@ -132,9 +137,9 @@ pub async fn rehearse_upgrade(
     let healthy = list_healthy(cluster, context).await?;
     let trial = Box::pin(async {
         // No other node can reach the clone's, so its swarm needs no new CA.
-        clone_cluster(home, &record.name, None, &names, Identity::Same, context).execute().await?;
+        let options = CloneOptions { identity: Identity::Same, allows_outgoing };
+        clone_cluster(home, &record.name, None, &names, options, context).execute().await?;
         let clone = Cluster::open(home, &names[0])?;
-        Services::new(&clone.manager(context.cancel).await?.0).mark_as_copy(context.cancel).await?;
         let nodes = upgrade_with(&clone, wanted, newest, context).execute().await?;
         let client = Services::new(&clone.manager(context.cancel).await?.0);
         let broken = client.converge_all(&healthy, context).await?;

@@ -282,11 +282,9 @@ impl Run<'_> {
             Operation::SupplyMachines(supplies) => {
                 boxed(async move { supplies.run(&open()?, context).await })
             }
-            Operation::ResumeServices { backup, machines } => boxed(async move {
-                // The restored services have their ports during the wait.
-                executor.try_to_update_firewall(Upcoming::default()).await?;
-                backup.resume_services(&open()?, machines.as_ref(), context).await
-            }),
+            Operation::ResumeServices { backup, recovery } => {
+                boxed(self.resume_services(backup, recovery))
+            }
 
             Operation::InstallCertificates { machines, certificates, registry, drain } => {
                 boxed(async move {
@@ -415,12 +413,12 @@ impl Run<'_> {
                 let (home, cluster) = executor.place()?;
                 boxed(async move { snapshots::remove(home, cluster, name) })
             }
-            Operation::CloneCluster { snapshot: Some(snapshot), names, identity, .. } => {
+            Operation::CloneCluster { snapshot: Some(snapshot), names, options, .. } => {
                 let (home, of) = executor.place()?;
-                boxed(clones::clone(home, of, snapshot, names, *identity, context))
+                boxed(clones::clone(home, of, snapshot, names, *options, context))
             }
-            Operation::CloneCluster { snapshot: None, names, identity, now } => boxed(async move {
-                clones::clone_now(&open()?, names, *identity, now.as_secs(), context).await
+            Operation::CloneCluster { snapshot: None, names, options, now } => boxed(async move {
+                clones::clone_now(&open()?, names, *options, now.as_secs(), context).await
             }),
         })
     }

@@ -43,13 +43,16 @@ pub(crate) struct HeldLocks {
     names: BTreeSet<MachineName>,
     machines: Vec<Lock>,
     cluster: Option<Lock>,
+    /// Whether the run that it is a part of has locked the cluster.
+    is_cluster_lent: bool,
     quorum: Option<Lock>,
 }
 
 impl HeldLocks {
-    /// Returns the locks for a part of this run, which does not lock the same machines again.
+    /// Returns the locks for a part of this run, which does not lock the same machines or the cluster again.
     pub(super) fn lend(&self) -> Self {
-        Self { names: self.names.clone(), ..Self::default() }
+        let is_cluster_lent = self.is_cluster_lent || self.cluster.is_some();
+        Self { names: self.names.clone(), is_cluster_lent, ..Self::default() }
     }
 
     /// Whether no other command can stop a manager of this cluster.
@@ -139,7 +142,7 @@ impl Executor<'_> {
             Locks::Record { restarts } => !restarts,
             Locks::Cluster { waits } => waits,
         };
-        if held.cluster.is_none() {
+        if held.cluster.is_none() && !held.is_cluster_lent {
             held.cluster = Some(match waits {
                 true => locks::lock_cluster(home, name, self.context).await?,
                 false => home.lock(name)?,

@@ -1,5 +1,7 @@
 //! The lines that backups and their restorations have in a plan.
 
+use std::collections::BTreeSet;
+
 use skep_model::MachineName;
 use skep_recovery::backup::{BackupRequest, Manifest};
 
@@ -25,10 +27,21 @@ pub(super) fn describe_volumes(manifest: &Manifest) -> impl Iterator<Item = Line
     })
 }
 
-pub(super) fn describe_dumps(manifest: &Manifest) -> impl Iterator<Item = Line> {
-    let describe =
-        |service| (format!("~ load the dump of {service}"), "a pinned service starts afterwards");
-    manifest.dumps.iter().map(|dump| &dump.service).map(describe)
+/// Says for each dump whether its service gets that, or the files. The `pending` services have neither yet.
+pub(super) fn describe_dumps(manifest: &Manifest, pending: &BTreeSet<String>) -> Vec<Line> {
+    let lines = manifest.dumps.iter().filter_map(|dump| {
+        let service = &dump.service;
+        match (dump.is_addition, pending.contains(service)) {
+            (false, true) => {
+                Some((format!("~ load the dump of {service}"), "the service starts afterwards"))
+            }
+            (false, false) => None,
+            (true, _) => {
+                Some((format!("~ start {service} on its files"), "--dump would load its dump"))
+            }
+        }
+    });
+    lines.collect()
 }
 
 pub(super) fn describe_run(takes_over: bool) -> impl Iterator<Item = Line> {

@@ -365,8 +365,8 @@ impl Operation {
             }
             Self::FinishRecovery(_) => Description::default(),
             Self::SupplyMachines(supplies) => Description::of_steps(supplies.list_steps()),
-            Self::ResumeServices { backup, .. } => {
-                Description::of_steps(backups::describe_dumps(&backup.manifest))
+            Self::ResumeServices { backup, recovery } => {
+                Description::of_steps(backups::describe_dumps(&backup.manifest, &recovery.dumps))
             }
 
             Self::InstallCertificates { certificates, registry, .. } => {

@@ -289,13 +289,12 @@ fn judge_certificate(
 fn judge_backup(age: Option<i64>, limit: Option<Duration>) -> Reading {
     let is_late =
         limit.is_some_and(|limit| age.is_none_or(|age| age.unsigned_abs() > limit.as_secs()));
-    Reading::new(
-        Kind::Backup,
-        "",
-        age,
-        age.map_or("none".into(), |age| format!("{} old", format_span(age))),
-        is_late,
-    )
+    let text = age.map_or("none".into(), |age| format!("{} old", format_span(age)));
+    let mut reading = Reading::new(Kind::Backup, "", age, text, is_late);
+    if age.is_none() && !is_late {
+        reading.notes.push("the cluster has no backup (backups.md)".into());
+    }
+    reading
 }
 
 fn seconds_between(earlier: SystemTime, later: SystemTime) -> i64 {

@@ -96,8 +96,15 @@ impl Player {
             }
             DataCommand::RestoreVolume => {
                 let target = Repository::new("/backups", "restic@sha256:0", &[]);
-                let plan =
-                    VolumeRestoration::plan(cluster, &target, &Selector::Newest, VOLUME, context);
+                let volumes = &[VOLUME.into()];
+                let plan = VolumeRestoration::plan(
+                    cluster,
+                    &target,
+                    &Selector::Newest,
+                    volumes,
+                    false,
+                    context,
+                );
                 let change = change::restore_volume(cluster, Box::pin(plan).await?, context);
                 runner.execute_shown(change).await
             }
@@ -166,8 +173,7 @@ impl Player {
     }
 
     async fn back_up(&self, cluster: &Cluster, runner: Runner<'_>) -> Result<(), ClusterError> {
-        let mut request = BackupRequest::new(self.backup_path(), BackupKey::None);
-        request.volumes = true;
+        let request = BackupRequest::new(self.backup_path(), BackupKey::None);
         let before = self.bench.world.list_volumes();
         runner.execute(change::back_up_swarm(cluster, &request, runner.context)).await?;
         let lasting = &before & &self.bench.world.list_volumes();

@@ -173,6 +173,8 @@ impl Guest {
             | "listing the registry's images"
             | "checking the engine's support for mirrors"
             | "configuring the engine for the registry"
+            | "isolating the copy"
+            | "ending the isolation"
             | "running setup.sh" => {}
             other => panic!("the simulation does not know: {other}"),
         }

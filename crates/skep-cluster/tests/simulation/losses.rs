@@ -37,7 +37,7 @@ use crate::{
 const MOST_MACHINES: usize = 5;
 
 #[derive(Debug, Clone, Default)]
-struct Loss {
+pub(crate) struct Loss {
     managers: usize,
     workers: usize,
     lost: Vec<String>,
@@ -47,7 +47,7 @@ struct Loss {
 }
 
 impl Loss {
-    fn new(managers: usize, workers: usize, lost: &[&str]) -> Self {
+    pub(crate) fn new(managers: usize, workers: usize, lost: &[&str]) -> Self {
         let lost = lost.iter().map(ToString::to_string).collect();
         Self { managers, workers, lost, ..Self::default() }
     }
@@ -69,7 +69,7 @@ fn name_volume(machine: &str) -> String {
 }
 
 impl Site {
-    async fn with_databases(loss: &Loss) -> Self {
+    pub(crate) async fn with_databases(loss: &Loss) -> Self {
         let player = Player::new(variable("SKEP_SEED").is_some());
         let cancel = CancellationToken::new();
         let up = Command::Up { managers: loss.managers, workers: loss.workers };
@@ -96,15 +96,15 @@ impl Site {
         site
     }
 
-    fn open(&self) -> Cluster {
+    pub(crate) fn open(&self) -> Cluster {
         self.player.open_cluster().unwrap()
     }
 
-    async fn connect(&self) -> SwarmAccess {
+    pub(crate) async fn connect(&self) -> SwarmAccess {
         SwarmAccess::of_cluster(&self.open(), &self.cancel).await.unwrap()
     }
 
-    fn lose(&self, machine: &str) {
+    pub(crate) fn lose(&self, machine: &str) {
         let world = &self.player.bench.world;
         world.with_ledger(|ledger| ledger.condemn(machine.into()));
         world.driver.lose(&MachineId {
@@ -144,7 +144,7 @@ impl Site {
     }
 
     /// Returns the machine and the content of each volume that a task uses.
-    async fn read_used(&self) -> BTreeMap<String, (String, Log)> {
+    pub(crate) async fn read_used(&self) -> BTreeMap<String, (String, Log)> {
         let world = &self.player.bench.world;
         let tasks = self.settle().await;
         let used = tasks.iter().flat_map(|task| {
@@ -228,7 +228,7 @@ async fn play(loss: &Loss) -> Result<bool, String> {
     Ok(is_killed)
 }
 
-fn block_on<T>(work: impl Future<Output = T>) -> T {
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.unwrap().block_on(Box::pin(work))
@@ -274,7 +274,7 @@ fn list_losses() -> Vec<Loss> {
 }
 
 /// Returns the number of steps from one kill to the next.
-fn read_stride() -> usize {
+pub(crate) fn read_stride() -> usize {
     usize::try_from(variable("SKEP_STRIDE").unwrap_or(57)).unwrap()
 }
 

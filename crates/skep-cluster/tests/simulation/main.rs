@@ -32,6 +32,7 @@ mod readiness;
 mod regressions;
 mod repair;
 mod repository;
+mod restores;
 mod revisions;
 mod site;
 mod sizes;

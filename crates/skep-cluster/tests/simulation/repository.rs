@@ -1,6 +1,6 @@
 //! A repository of restic. Until a test takes a backup, it has one in which worker1 has the volume `shop_data`.
 //!
-//! The ID of a volume's snapshot is the volume's log, as JSON.
+//! The ID of a volume's snapshot is the volume's log, as JSON. `X_data` also has a dump of `X_db`, which is that log too.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +49,13 @@ impl Repository {
                 records.push(json!({"volume": {
                     "node": node, "name": name, "time": 1, "snapshot": snapshot, "labels": {},
                 }}));
+                if let Some(service) = name.strip_suffix("_data").map(|start| format!("{start}_db"))
+                {
+                    records.push(json!({"dump": {
+                        "node": node, "service": service, "snapshot": format!("dump {snapshot}"),
+                        "volumes": [name], "is_addition": true, "commands": {"dump": "dump", "restore": "load"},
+                    }}));
+                }
                 saved.insert(name, log);
             }
         }
@@ -76,6 +83,9 @@ impl Repository {
                 named().records.iter().map(Value::to_string).collect()
             }
             "reading /swarm.tar.gz of the backup" => return Some(named().state.clone()),
+            _ if what.starts_with("reading the dump of ") => {
+                words[words.len() - 2].replace("dump ", "")
+            }
             _ => return None,
         };
         Some(text.into_bytes())

@@ -28,6 +28,7 @@ pub(crate) struct Volumes {
     directories: BTreeMap<String, Log>,
     /// The new path of each directory that was renamed under a running task, whose mount follows it.
     adopted: BTreeMap<String, String>,
+    pub(crate) has_broken_restore: bool,
 }
 
 /// A mount of a task.
@@ -148,6 +149,15 @@ impl Volumes {
     /// Runs a script about volumes or directories; `None` for other commands.
     pub(crate) fn run(&mut self, command: &Command) -> Option<Output> {
         let what = command.what();
+        if let Some(service) = what.strip_prefix("loading the dump of ") {
+            let dump = input_of(command).split(|byte| *byte == b'\n').nth(1)?;
+            let is_broken = self.has_broken_restore;
+            let log = self.open(&service.replace("_db", "_data"));
+            // A command that fails has loaded a part.
+            *log = serde_json::from_slice(dump).unwrap();
+            log.truncate(if is_broken { 1 } else { usize::MAX });
+            return Some(Output { code: is_broken.into(), ..Output::default() });
+        }
         let verb = match what.split_once(" volume ").or(what.split_once(" directory /")) {
             Some((verb, _)) => verb,
             None => what.strip_suffix(" directories")?,
@@ -169,7 +179,9 @@ impl Volumes {
         }
         let content = self.directories.get(paths[0]);
         match verb {
-            "reading" | "verifying" => return Some(json!(content?).to_string()),
+            "reading" | "verifying" | "looking for changes in" => {
+                return Some(json!(content?).to_string());
+            }
             "looking for" => {
                 let describe = |path: &&String| match self.directories.get(*path) {
                     None => "missing\n",
@@ -207,7 +219,9 @@ impl Volumes {
             }
             "writing" => {
                 self.directories.remove(paths[0]);
-                let log = serde_json::from_slice(input_of(command)).ok()?;
+                let is_empty = input_of(command).starts_with(&[0]);
+                let log = serde_json::from_slice(if is_empty { b"[]" } else { input_of(command) })
+                    .ok()?;
                 self.directories.insert(paths[0].clone(), log);
             }
             "downloading" => {
@@ -218,7 +232,12 @@ impl Volumes {
             "replacing" => {
                 content?;
                 if let Some(aside) = paths.get(2) {
-                    self.rename(paths[1], &format!("{aside}{}", self.directories.len()));
+                    let numbered = (2..).map(|number| format!("{aside}{number}"));
+                    let mut names = [(*aside).clone()].into_iter().chain(numbered);
+                    self.rename(
+                        paths[1],
+                        &names.find(|name| !self.directories.contains_key(name))?,
+                    );
                 }
                 self.rename(paths[0], paths[1])?;
             }

@@ -27,6 +27,9 @@ const SERVICE_NAME: [u32; 3] = [3, 1, 1];
 /// From a service to its specification, its task, its container, and its image.
 const IMAGE: [u32; 4] = [3, 2, 1, 1];
 
+/// From a service to its specification, its task, its container, and each label.
+const CONTAINER_LABELS: [u32; 4] = [3, 2, 1, 2];
+
 /// From a service to its metadata, its version, and the index of that version.
 const VERSION: [u32; 3] = [2, 1, 1];
 
@@ -187,6 +190,13 @@ impl StoredObjects {
         Some(sources)
     }
 
+    /// Returns a label of the containers of the service `name`.
+    pub fn find_container_label(&self, name: &str, key: &str) -> Option<String> {
+        let is_named =
+            |service: &&Vec<u8>| select(service, &SERVICE_NAME) == Some(vec![name.as_bytes()]);
+        find_label(&select(self.services.values().find(is_named)?, &CONTAINER_LABELS)?, key)
+    }
+
     /// Returns the services; `None` if they cannot be read.
     #[doc(hidden)]
     pub fn list_services(&self) -> Option<Vec<StoredService>> {
@@ -205,20 +215,16 @@ impl StoredObjects {
         let decode = |text: &[u8]| String::from_utf8_lossy(text).into_owned();
         let services = self.services.iter().map(|(id, service)| {
             let labels = select(service, &LABELS)?;
-            let find_label = |key: &str| {
-                let is_meant = |label: &&&[u8]| read_text(label, 1).is_some_and(|own| own == key);
-                read_text(labels.iter().find(is_meant)?, 2)
-            };
             let has_mode =
                 |path: &[u32; 2]| select(service, path).is_some_and(|all| !all.is_empty());
             let mounts = select(service, &MOUNT_SOURCES[..4])?;
             Some(StoredService {
                 name: decode(&select(service, &SERVICE_NAME)?.concat()),
                 image: decode(&select(service, &IMAGE)?.concat()),
-                written_image: find_label(IMAGE_LABEL),
+                written_image: find_label(&labels, IMAGE_LABEL),
                 mount_sources: select(service, &MOUNT_SOURCES)?.into_iter().map(decode).collect(),
                 running_tasks: running.get(id).copied().unwrap_or_default(),
-                stack: find_label(STACK_LABEL),
+                stack: find_label(&labels, STACK_LABEL),
                 version: read_number(service, &VERSION)?,
                 volumes: mounts.into_iter().filter_map(read_local_volume).collect(),
                 is_single: !GLOBAL_MODES.iter().any(has_mode)
@@ -268,6 +274,10 @@ impl StoredObjects {
 /// Returns the field of an `InternalRaftRequest` that replaces a node.
 fn request_update(node: &[u8]) -> Vec<u8> {
     encode_field(2, &[encode_number(1, UPDATE.into()), encode_field(2, node)].concat())
+}
+
+fn find_label(labels: &[&[u8]], key: &str) -> Option<String> {
+    read_text(labels.iter().find(|label| read_text(label, 1).is_some_and(|own| own == key))?, 2)
 }
 
 /// Returns the name of a mount's volume, under the conditions of [`list_local_volumes`].

@@ -7,7 +7,7 @@ pub(super) mod moment;
 mod outside;
 mod undo;
 
-use std::{path::Path, time::Duration};
+use std::{collections::BTreeSet, iter::once, path::Path, time::Duration};
 
 use serde_json::{Value, json};
 use skep_access::{Cluster, ClusterError, MachineRecord, connect::nodes::SwarmAccess};
@@ -86,6 +86,10 @@ contents=$(find . -type f -print0 | sort -z | xargs -0 -r cksum | sha256sum)
 find . -maxdepth 0 -printf '%y'
 echo "$names $contents"
 "#;
+
+/// Prints a digest of all names, sizes and times of modification. Files may disappear meanwhile.
+const FINGERPRINT: &str =
+    r#"find "$1" -printf '%p %s %T@\0' 2>/dev/null | LC_ALL=C sort -z | sha256sum"#;
 
 /// Replaces an empty directory, and with a third argument leaves one behind. A volume without one is unusable.
 const RENAME: &str = r#"mv -T "$1" "$2"; [ $# = 2 ] || mkdir "$1"; sync -f "$2""#;
@@ -292,6 +296,15 @@ impl VolumeFiles {
             .text())
     }
 
+    /// Returns a text that changes with any write to the volume. It reads no file.
+    pub async fn take_fingerprint(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<String, ClusterError> {
+        let list = self.script("looking for changes in", FINGERPRINT).arg(self.own_path());
+        Ok(self.guest.run(&list, cancel).await?.text())
+    }
+
     /// Makes the staged files those of the volume.
     pub async fn commit(&self, labels: &Value, context: Context<'_>) -> Result<(), ClusterError> {
         self.check_unused(context.cancel).await?;
@@ -351,37 +364,42 @@ impl VolumeFiles {
     }
 
     /// Moves the volume's files, if it has any, to a new volume that no service names.
-    async fn set_aside(
+    async fn set_aside(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        if let Some(old) = self.move_files_aside("old", context.cancel).await? {
+            let name = &self.place.name;
+            let text =
+                format!("the earlier data of {name} stays in volume {old} until you remove it");
+            context.events.warn(&self.place.node, text);
+        }
+        Ok(())
+    }
+
+    /// Returns the new volume, whose name has the `suffix`; `None` if there are no files.
+    async fn move_files_aside(
         &self,
-        Context { events, cancel, .. }: Context<'_>,
-    ) -> Result<(), ClusterError> {
+        suffix: &str,
+        cancel: &CancellationToken,
+    ) -> Result<Option<String>, ClusterError> {
         let name = &self.place.name;
         if !self.has_files(cancel).await? {
-            return Ok(());
+            return Ok(None);
         }
-        let taken = list_of_engine(&self.engine, false, cancel).await?;
-        let mut names = (1..).map(|number: u32| {
-            if number == 1 { format!("{name}.old") } else { format!("{name}.old{number}") }
-        });
-        let old = names.find(|name| !taken.contains_key(name)).unwrap_or_default();
-        self.engine.post_json("/volumes/create", &[], &json!({"Name": old}), cancel).await?;
-        let rename = self.script("renaming", RENAME).args([
-            self.data_path(name),
-            self.data_path(&old),
-            "keep".into(),
-        ]);
-        self.guest.run(&rename, cancel).await?;
-        events.warn(
-            &self.place.node,
-            format!("the earlier data of {name} stays in volume {old} until you remove it"),
-        );
-        Ok(())
+        let taken = list_of_engine(&self.engine, false, cancel).await?.into_keys().collect();
+        let aside = find_free_name(&format!("{name}.{suffix}"), &taken);
+        self.engine.post_json("/volumes/create", &[], &json!({"Name": aside}), cancel).await?;
+        let paths = [self.data_path(name), self.data_path(&aside), "keep".into()];
+        self.guest.run(&self.script("renaming", RENAME).args(paths), cancel).await?;
+        Ok(Some(aside))
     }
 
     /// Renames the volume.
     pub(super) async fn retire(&self, context: Context<'_>) -> Result<(), ClusterError> {
         self.set_aside(context).await?;
-        match delete_volume(&self.engine, &self.place.name, context.cancel).await {
+        self.delete_emptied(context.cancel).await
+    }
+
+    async fn delete_emptied(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
+        match delete_volume(&self.engine, &self.place.name, cancel).await {
             // A stopped container, or a global service, keeps the empty volume.
             Err(error) if matches!(error.api(), Some((409, _))) => Ok(()),
             deleted => Ok(deleted?),
@@ -430,6 +448,12 @@ impl VolumeFiles {
         let copied = Box::pin(copied).await;
         step.end_with(copied)
     }
+}
+
+/// Returns the first of `NAME`, `NAME2`, `NAME3` and so on that is not `taken`.
+fn find_free_name(name: &str, taken: &BTreeSet<String>) -> String {
+    let numbered = (2..).map(|number: u32| format!("{name}{number}"));
+    once(name.to_owned()).chain(numbered).find(|one| !taken.contains(one)).unwrap_or_default()
 }
 
 /// Copies a volume, and verifies the copy. The caller holds the target's lock.

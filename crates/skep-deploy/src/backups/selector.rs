@@ -38,25 +38,6 @@ impl Selector {
             _ => return Ok(found),
         }))
     }
-
-    /// Returns the backup for a whole swarm. Only the user can weigh an incomplete backup against an older one.
-    ///
-    /// # Errors
-    /// [`ClusterError::Guarded`] for an incomplete backup that is not named by its ID; [`ClusterError::Request`].
-    pub fn select<'b>(&self, all: &'b [ListedBackup]) -> Result<&'b ListedBackup, ClusterError> {
-        let found = self.list_matches(all)?;
-        let newest = found[0];
-        if newest.is_complete || matches!(self, Self::Id(_)) {
-            return Ok(newest);
-        }
-        let complete = found.iter().find(|backup| backup.is_complete);
-        let other =
-            complete.map(|one| format!(", or {:.8} for the complete one of {}", one.id, one.time));
-        Err(ClusterError::refusal(
-            format!("the backup of {} is incomplete", newest.time),
-            format!("add its ID {:.8} to the command{}", newest.id, other.unwrap_or_default()),
-        ))
-    }
 }
 
 #[cfg(test)]
@@ -95,23 +76,24 @@ mod tests {
     }
 
     #[test]
-    fn an_incomplete_backup_is_neither_chosen_nor_skipped_silently() {
+    fn the_newest_match_comes_first_even_if_it_is_incomplete() {
         let all = list_examples();
         let select_at = |second| Selector::At(Timestamp::from_second(second).unwrap());
         for (selector, expected) in [
             (select_at(100), "b1"),
             (select_at(199), "b1"),
             (select_at(99), "the oldest backup is of"),
-            (select_at(200), "is incomplete"),
-            (Selector::Newest, "is incomplete"),
+            (select_at(200), "b2"),
+            (Selector::Newest, "c3"),
             (Selector::Id("c".into()), "c3"),
             (Selector::Id("b".into()), "several backups"),
             (Selector::Id("data".into()), "not found"),
         ] {
-            let text =
-                selector.select(&all).map_or_else(|error| error.to_string(), |one| one.id.clone());
+            let text = selector
+                .list_matches(&all)
+                .map_or_else(|error| error.to_string(), |all| all[0].id.clone());
             assert!(text.contains(expected), "{selector:?}: {text}");
         }
-        assert!(Selector::Newest.select(&[]).is_err());
+        assert!(Selector::Newest.list_matches(&[]).is_err());
     }
 }

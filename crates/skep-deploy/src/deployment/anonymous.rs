@@ -205,7 +205,9 @@ impl Deployment {
         let mut warnings = Vec::new();
         for wanted in &project.services {
             let spec = read_spec(&wanted.spec);
-            let mut listed = &read_paths(&spec, SCRATCH_LABEL) | &read_paths(&spec, EXCLUDE_LABEL);
+            let labels = [SCRATCH_LABEL, EXCLUDE_LABEL, skep_node::backup::REPLACES_LABEL];
+            let mut listed =
+                BTreeSet::from_iter(labels.iter().flat_map(|one| read_paths(&spec, one)));
             for mount in spec.task_template.container_spec.mounts() {
                 listed.retain(|path| !Path::new(mount.target).starts_with(path));
             }

@@ -54,10 +54,18 @@ impl Deployment {
         needs: &mut Preparations,
         cancel: &CancellationToken,
     ) -> Result<Vec<String>, ClusterError> {
+        // A restore deploys drafts, and its restore command may need a correction.
+        let is_allowed = self.options.is_draft
+            || self.is_single_service
+                && project.services.iter().all(|one| current.find_service(&one.name).is_some());
+        if let Some(cluster) = current.access.cluster.as_ref().filter(|_| !is_allowed) {
+            skep_access::store::marks::check_restored(cluster)?;
+        }
         Box::pin(self.name_volumes(project, current, choices, renewed, needs, cancel)).await?;
         let mut warnings =
             Box::pin(self.plan_pins(project, current, renewed, needs, cancel)).await?;
         warnings.extend(Box::pin(self.add_directories(project, current, needs, cancel)).await?);
+        warnings.extend(self.add_pauses(project, current, needs));
         warnings
             .extend(Box::pin(self.check_listed_paths(project, current, choices, cancel)).await?);
         Ok(warnings)

@@ -56,7 +56,7 @@ impl Deployment {
                             "rename it, or list its mount under `exclude` in `x-skep-backup`",
                         ));
                     }
-                    if was_mounted && !self.options.may_add_directories {
+                    if was_mounted && !self.options.may_extend_backups {
                         warnings.insert(format!(
                             "the backups lack {data} until you confirm it for a cluster file"
                         ));

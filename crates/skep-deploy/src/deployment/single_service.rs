@@ -206,6 +206,7 @@ impl ServicePlanner<'_> {
             unpinned: unmounted.collect(),
             pinned: list_pinned(&planned).collect(),
             labels: vec![(SAVED_LABEL, saved)],
+            allows_pause: planned.labels.contains_key(skep_node::backup::REPLACES_LABEL),
         };
         Ok(ServiceData { edit, needs, warnings })
     }

@@ -137,6 +137,9 @@ pub(crate) async fn release_host(
         // The firewall protects a node for as long as it is in a swarm.
         if found.swarm.is_none() {
             remove_rules(&guest, cancel).await?;
+            if marks::isolation(cluster.home(), &cluster.record().name).is_set() {
+                crate::network::isolation::remove_rules(&guest, cancel).await?;
+            }
         }
         adopt::release(&guest, &found, cancel).await?;
     }

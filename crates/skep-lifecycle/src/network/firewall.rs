@@ -24,11 +24,11 @@ use super::{
 /// The command with which a user removes the rules of a host.
 pub const REMOVAL_COMMAND: &str = "sudo sh /etc/skep-firewall remove";
 
-/// Receives the script, which has `$1` bytes, and lets it install itself. The lock excludes a killed command's script.
-const INSTALL: &str = r#"
-exec 9>/run/skep-firewall.lock
+/// Receives the script `$2`, which has `$1` bytes, and lets it install itself. The lock excludes a killed command's script.
+pub(super) const INSTALL: &str = r#"
+exec 9>"/run/$2.lock"
 flock 9
-new=/etc/skep-firewall.new
+new=/etc/$2.new
 trap 'rm -f $new' EXIT
 umask 022
 cat >$new
@@ -37,7 +37,9 @@ sync $new
 sh $new install </dev/null
 "#;
 
-const REMOVE: &str = "[ ! -e /etc/skep-firewall ] || sh /etc/skep-firewall remove";
+pub(super) const REMOVE: &str = r#"[ ! -e "/etc/$1" ] || sh "/etc/$1" remove"#;
+
+const NAME: &str = "skep-firewall";
 
 /// An update of the hosts' rules. It observes the cluster again when it runs.
 #[derive(Debug, Clone, Default)]
@@ -204,7 +206,8 @@ async fn replace_rules(
     let Some(script) = rules.map(Rules::to_script) else {
         return remove_rules(&guest, cancel).await;
     };
-    let install = Command::script("installing the firewall", INSTALL).arg(script.len().to_string());
+    let install =
+        Command::script("installing the firewall", INSTALL).args([&script.len().to_string(), NAME]);
     Ok(guest.run(&install.stdin(script).as_root(), cancel).await.map(drop)?)
 }
 
@@ -214,7 +217,7 @@ pub(crate) async fn remove_rules(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     Ok(guest
-        .run(&Command::script("removing the firewall", REMOVE).as_root(), cancel)
+        .run(&Command::script("removing the firewall", REMOVE).arg(NAME).as_root(), cancel)
         .await
         .map(drop)?)
 }

@@ -13,13 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use super::ports::{HostPort, Transport, list_ranges};
 
-const SCRIPT: &str = include_str!("firewall.sh");
+/// Loads the rules in its variables, also at each boot.
+pub(super) const SCRIPT: &str = include_str!("firewall.sh");
 
 /// The host itself, and its containers.
 const OWN_INTERFACES: [&str; 3] = ["lo", "docker0", SWARM_BRIDGE];
 
 /// All published ports of the routing mesh, and those of containers in overlay networks, lead through this bridge.
-const SWARM_BRIDGE: &str = "docker_gwbridge";
+pub(super) const SWARM_BRIDGE: &str = "docker_gwbridge";
 
 /// The script on the host has these values as JSON. A change of the script needs another prefix, so that hosts get it.
 pub(super) const PREFIX: &str = "# rules-1 ";
@@ -39,7 +40,7 @@ impl Rules {
         let nftables = self.to_nftables();
         let [ipv4, ipv6] = [true, false].map(|is_ipv4| self.to_iptables(is_ipv4));
         format!(
-            "#!/bin/sh\n{PREFIX}{json}\nNFTABLES='{nftables}'\nIPV4='{ipv4}'\nIPV6='{ipv6}'\n{SCRIPT}"
+            "#!/bin/sh\n{PREFIX}{json}\nNAME=skep-firewall TABLE=skep CHAIN=SKEP\nNFTABLES='{nftables}'\nIPV4='{ipv4}'\nIPV6='{ipv6}'\n{SCRIPT}"
         )
     }
 

@@ -40,6 +40,14 @@ pub enum Identity {
     Same,
 }
 
+/// How a clone differs from its original.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CloneOptions {
+    pub identity: Identity,
+    /// Whether its machines may open connections to this host and beyond. They have the secrets of the original.
+    pub allows_outgoing: bool,
+}
+
 /// The clones of a cluster.
 #[derive(Debug)]
 pub struct Copies {
@@ -56,7 +64,7 @@ pub struct Copies {
 pub async fn clone_now(
     of: &Cluster,
     names: &[ClusterName],
-    identity: Identity,
+    options: CloneOptions,
     now: u64,
     context: Context<'_>,
 ) -> Result<Copies, ClusterError> {
@@ -72,7 +80,7 @@ pub async fn clone_now(
     // A killed command may have left it.
     forget()?;
     snapshots::save_as(of, COPIED, now, context).await?;
-    let made = clone(home, cluster, COPIED, names, identity, context).await;
+    let made = clone(home, cluster, COPIED, names, options, context).await;
     forget()?;
     made
 }
@@ -89,7 +97,7 @@ pub async fn clone(
     of: &ClusterName,
     snapshot: &str,
     names: &[ClusterName],
-    identity: Identity,
+    options: CloneOptions,
     context: Context<'_>,
 ) -> Result<Copies, ClusterError> {
     let _lock = snapshots::lock_snapshots(home, of)?;
@@ -103,7 +111,7 @@ pub async fn clone(
     let shares_memory = names.len() > 1;
     let copied = async {
         for name in names {
-            made.push(create_clone(home, &from, name, identity, shares_memory, context).await?);
+            made.push(create_clone(home, &from, name, options, shares_memory, context).await?);
         }
         Ok(())
     };
@@ -194,7 +202,7 @@ async fn create_clone(
     home: &Home,
     from: &ClusterLayout,
     name: &ClusterName,
-    identity: Identity,
+    CloneOptions { identity, allows_outgoing }: CloneOptions,
     shares_memory: bool,
     context: Context<'_>,
 ) -> Result<Cluster, ClusterError> {
@@ -212,6 +220,7 @@ async fn create_clone(
     record.save(home)?;
     // Marked as being removed until it is complete, in case that this command is killed.
     unfinished::begin_down(home, name, record.machines.len())?;
+    marks::clone(home, name).set(marks::Nothing {})?;
     let journal = Journal::open(&home.layout().cluster(name).journal())?;
     let work = Work { journal: &journal, context };
     let driver = home.provider(record.driver);
@@ -222,7 +231,7 @@ async fn create_clone(
         keep_files(&cluster, machine, from, identity)?;
         let mut plan = machine_plan(&cluster, machine, &authority)?;
         let directory = from.machine(&machine.name).directory().to_owned();
-        plan.copy_of = Some(Original { directory, shares_memory });
+        plan.copy_of = Some(Original { directory, shares_memory, is_isolated: !allows_outgoing });
         Ok::<_, ClusterError>(driver.create(&plan, work).await?)
     });
     join_all(machines).await.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -270,8 +279,9 @@ mod tests {
         before.save(&home).unwrap();
         let from = home.layout().cluster(&of);
         let context = Context::new(&events, &cancel);
+        let options = CloneOptions { identity: Identity::New, allows_outgoing: false };
         let refused =
-            create_clone(&home, &from, &other, Identity::New, false, context).await.unwrap_err();
+            create_clone(&home, &from, &other, options, false, context).await.unwrap_err();
         assert!(
             matches!(refused, ClusterError::Snapshot(SnapshotError::Taken { .. })),
             "{refused}"

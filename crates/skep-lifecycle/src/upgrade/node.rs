@@ -347,6 +347,12 @@ impl Attempt {
     }
 
     async fn return_tasks(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        Box::pin(crate::network::isolation::keep_isolated(
+            &self.cluster,
+            &self.machine,
+            context.cancel,
+        ))
+        .await?;
         let Self { cluster, machine, .. } = self;
         if self.before.is_node {
             give_back(cluster, machine, context.events).await?;

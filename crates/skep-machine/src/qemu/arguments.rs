@@ -65,6 +65,8 @@ pub(super) struct Network {
     pub(super) localhost: Option<u16>,
     /// The published ports that are open at 127.0.0.1, too.
     pub(super) at_localhost: Vec<Port>,
+    /// Whether the guest can open no connection to this host and beyond.
+    pub(super) is_isolated: bool,
     pub(super) wire: Wire,
 }
 
@@ -217,10 +219,12 @@ impl Launch {
         let Nat { net, gateway: host, names, .. } = addresses::OUTER;
         let mut text =
             format!("user,id={},ipv6=off,net={net},host={host},dns={names}", monitor::OUTER);
-        let Some(Network { host, publish, on_ports, localhost, at_localhost, .. }) = &self.network
+        let Some(Network { host, publish, on_ports, localhost, at_localhost, is_isolated, .. }) =
+            &self.network
         else {
             return text;
         };
+        text.extend(is_isolated.then_some(",restrict=on"));
         let own = ALWAYS.iter().chain(publish).map(|port| addresses::format_forward(*host, port));
         let local =
             at_localhost.iter().map(|port| addresses::format_forward(Ipv4Addr::LOCALHOST, port));
@@ -289,6 +293,7 @@ mod tests {
                 on_ports: Some("/store/ports.sh".into()),
                 localhost: Some(5000),
                 at_localhost: Vec::new(),
+                is_isolated: false,
                 wire: Wire::Multicast { group: Ipv4Addr::new(239, 192, 1, 2), port: 20_123 },
             }),
             devices: Devices::default(),
@@ -337,6 +342,7 @@ mod tests {
                 on_ports: None,
                 localhost: None,
                 at_localhost: Vec::new(),
+                is_isolated: false,
                 wire: Wire::Bridge { name: "br0".into() },
             }),
             ..launch()

@@ -242,6 +242,7 @@ impl QemuDriver {
             template: template.map(|template| template.digest),
             becoming: false,
             yields: false,
+            is_isolated: false,
         })?)
     }
 
@@ -320,6 +321,7 @@ impl QemuDriver {
             localhost: None,
             at_localhost: Vec::new(),
             becoming,
+            is_isolated: original.is_isolated,
             ..known
         })
     }

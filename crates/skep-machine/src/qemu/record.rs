@@ -98,6 +98,9 @@ pub(super) struct Machine {
     /// Whether it is a copy, which leaves processor time to the originals.
     #[serde(default, skip_serializing_if = "is_false")]
     pub(super) yields: bool,
+    /// Whether its card to the outside only accepts connections.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub(super) is_isolated: bool,
 }
 
 impl Machine {

@@ -314,6 +314,7 @@ impl QemuDriver {
             mounts: record.mounts.clone(),
             network: Some(Network {
                 host: addresses::host_address(cluster.host, record.address),
+                is_isolated: record.is_isolated,
                 publish: record.publish.clone(),
                 on_ports: (!self.on_ports.is_empty()).then(|| paths.files.other(SCRIPT)),
                 // If the port is in use, the machine starts without it.

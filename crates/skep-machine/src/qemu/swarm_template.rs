@@ -66,7 +66,8 @@ impl SwarmTemplates for QemuDriver {
         work: Work<'_>,
     ) -> Result<(), MachineError> {
         let directory = directory.to_owned();
-        let (paths, original) = (self.paths(&plan.id), Original { directory, shares_memory: true });
+        let paths = self.paths(&plan.id);
+        let original = Original { directory, shares_memory: true, is_isolated: false };
         let copied = Box::pin(async {
             let copy = self.copy_files(&paths, plan, &original, work.context).await?;
             Ok(paths.files.write(&copy)?)

@@ -12,6 +12,8 @@ use crate::storage::decode_source;
 #[derive(Debug, Clone, Deserialize)]
 pub struct Snapshot {
     pub id: String,
+    #[serde(default)]
+    hostname: String,
     paths: Vec<String>,
     tags: Vec<String>,
     #[serde(default)]
@@ -44,6 +46,8 @@ pub struct ListedBackup {
     pub volumes: BTreeSet<String>,
     /// The services whose dumps it has.
     pub dumps: BTreeSet<String>,
+    /// The node and the path of each volume and dump.
+    pub(super) copies: BTreeSet<(String, String)>,
 }
 
 /// Returns the backups, the oldest first.
@@ -61,6 +65,10 @@ pub fn list_backups(snapshots: &[Snapshot]) -> Vec<ListedBackup> {
                 .map(|name| decode_source(&name))
                 .collect()
         };
+        let copies = parts.iter().flatten().flat_map(|part| {
+            let is_data = |path: &&String| path.starts_with("/volumes/") || path.ends_with(".dump");
+            part.paths.iter().filter(is_data).map(|path| (part.hostname.clone(), path.clone()))
+        });
         Some(ListedBackup {
             id: index.id.clone(),
             format: index.list_values("format").next()?.parse().ok()?,
@@ -74,6 +82,7 @@ pub fn list_backups(snapshots: &[Snapshot]) -> Vec<ListedBackup> {
                 .sum(),
             volumes: list_names("/volumes/", ""),
             dumps: list_names("/", ".dump"),
+            copies: copies.collect(),
         })
     };
     let mut backups = Vec::from_iter(snapshots.iter().filter_map(of_index));
@@ -85,6 +94,12 @@ pub fn list_backups(snapshots: &[Snapshot]) -> Vec<ListedBackup> {
 impl Snapshot {
     pub(super) fn with_tags(id: &str, tags: &str) -> Self {
         let tags = tags.split(',').map(String::from).collect();
-        Self { id: id.into(), paths: Vec::new(), tags, summary: Value::Null }
+        let hostname = String::new();
+        Self { id: id.into(), hostname, paths: Vec::new(), tags, summary: Value::Null }
+    }
+
+    pub(super) fn of_volume(id: &str, node: &str, name: &str) -> Self {
+        let paths = vec![format!("/volumes/{name}")];
+        Self { hostname: node.into(), paths, ..Self::with_tags(id, "skep") }
     }
 }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use skep_api::{Node, RestartCondition, Service};
+use skep_api::{Node, Service};
 
 use super::{
+    dumps::is_unrestarted,
     groups::{VolumeUse, is_exempt},
     records::{ImageRecord, Record},
 };
@@ -13,6 +14,12 @@ use crate::{
     BINDS_DIRECTORY, EMPTY_IMAGE,
     storage::{SAVED_LABEL, format_pin, list_unsaved, read_paths, read_pin},
 };
+
+/// The reasons for omissions that leave a backup incomplete.
+pub(super) const NOT_ADDED: &str = "it has not been added to the backups";
+pub(super) const NOT_PAUSED: &str =
+    "only a dump has its data, until the pause of its service is confirmed";
+pub(super) const LACKS_LAYERS: &str = "the node has exported it without all its layers";
 
 /// The value of each pin, by its node's ID and its volume.
 pub(super) type Pins = BTreeMap<(String, String), String>;
@@ -60,10 +67,22 @@ pub(super) fn has_binds(services: &[Service]) -> bool {
     })
 }
 
-/// After a restore, the tasks of such a service may end before they have loaded a dump.
-pub(super) fn is_unrestarted(service: &Service) -> bool {
-    service.spec.mode.is_job()
-        || service.spec.task_template.restart_policy.condition == RestartCondition::None
+/// Returns the volumes whose services wait for data. What a node has under such a name is a part of a move or of a
+/// failed restore, and must not become the newest copy.
+pub(super) fn list_awaited(services: &[Service], pins: &Pins) -> BTreeSet<String> {
+    let is_placed = |volume: &str| {
+        pins.iter().any(|((_, pinned), value)| pinned == volume && value != "moving")
+    };
+    let awaited = services.iter().flat_map(|service| {
+        list_volumes(service)
+            .filter(|one| needs_pin(service, &one.volume) && !is_placed(&one.volume))
+    });
+    awaited.map(|one| one.volume).collect()
+}
+
+fn needs_pin(service: &Service, volume: &str) -> bool {
+    let constraints = &service.spec.task_template.placement.constraints;
+    constraints.contains(&format!("node.labels.{}==here", format_pin(volume)))
 }
 
 /// Returns the images that no registry is known to have, each with a service. Other names have their registry's digest.
@@ -89,18 +108,17 @@ pub(super) fn check_volumes(
     };
     let excluded = list_unsaved(services);
     for service in services {
-        let constraints = &service.spec.task_template.placement.constraints;
         for VolumeUse { owner, volume, .. } in list_volumes(service)
             .filter(|one| !has_record(own, &one.volume) && !excluded.contains(&one.volume))
         {
-            let waits = constraints.contains(&format!("node.labels.{}==here", format_pin(&volume)))
-                && pins.keys().all(|(_, pinned)| *pinned != volume);
+            let waits =
+                needs_pin(service, &volume) && pins.keys().all(|(_, pinned)| *pinned != volume);
             ensure!(
                 !waits,
                 "{owner} waits for volume {volume}, which no node has: restore that volume"
             );
             ensure!(
-                !has_record(earlier, &volume) || is_unrestarted(service),
+                !has_record(earlier, &volume) || is_unrestarted(&service.spec),
                 "volume {volume} of {owner} has disappeared: restore it, or start the service with an empty one"
             );
         }
@@ -135,6 +153,24 @@ pub(super) fn describe_lost_images(
         records.extend(kept.into_iter().map(Record::Image));
     }
     records
+}
+
+/// Turns the omissions that the user has not chosen into errors. An image only needs one whole copy.
+pub(super) fn judge_omissions(records: &mut Vec<Record>) -> Vec<String> {
+    let images = records.iter().filter_map(|record| match record {
+        Record::Image(image) => Some(image.name.clone()),
+        _ => None,
+    });
+    let images = BTreeSet::from_iter(images);
+    let mut errors = Vec::new();
+    records.retain(|record| {
+        let Record::Omitted { node, name, reason } = record else { return true };
+        let is_missing = [NOT_ADDED, NOT_PAUSED].contains(&&**reason)
+            || reason == LACKS_LAYERS && !images.contains(name);
+        errors.extend(is_missing.then(|| format!("cannot save {name} on {node}: {reason}")));
+        ![NOT_PAUSED, LACKS_LAYERS].contains(&&**reason)
+    });
+    errors
 }
 
 #[cfg(test)]
@@ -174,6 +210,38 @@ mod tests {
                 .map(|error| error.to_string());
             assert_eq!(error.unwrap_or_default().split(':').next(), Some(expected));
         }
+    }
+
+    #[test]
+    fn a_volume_that_waits_for_its_data_is_not_saved() {
+        let services = [describe_service("a", "any", "node.labels.skep.volume.data==here")];
+        for (value, is_awaited) in [(Some("here"), false), (Some("moving"), true), (None, true)] {
+            let pins = Pins::from_iter(value.map(|one| (("n".into(), "data".into()), one.into())));
+            assert_eq!(list_awaited(&services, &pins).contains("data"), is_awaited, "{value:?}");
+        }
+        assert!(list_awaited(&[describe_service("a", "any", "")], &Pins::new()).is_empty());
+    }
+
+    #[test]
+    fn only_shared_storage_is_omitted_from_a_complete_backup() {
+        let omit = |name: &str, reason: &str| Record::Omitted {
+            node: "n".into(),
+            name: name.into(),
+            reason: reason.into(),
+        };
+        let image = br#"{"image":{"name":"whole","architecture":"a","id":"i","snapshot":"s"}}"#;
+        let mut records = parse_records(image).unwrap();
+        records.extend([
+            omit("nfs", "its data is not on the node"),
+            omit("/srv", NOT_ADDED),
+            omit("rows", NOT_PAUSED),
+            omit("whole", LACKS_LAYERS),
+            omit("torn", LACKS_LAYERS),
+        ]);
+        let errors = judge_omissions(&mut records);
+        let names = errors.iter().filter_map(|text| text.split(' ').nth(2));
+        assert_eq!(Vec::from_iter(names), ["/srv", "rows", "torn"]);
+        assert_eq!(records.len(), 3);
     }
 
     #[test]

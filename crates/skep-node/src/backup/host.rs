@@ -55,6 +55,8 @@ pub struct Launch {
     /// Paths of the node that must exist, each with its path in the container.
     pub binds: Vec<(String, String)>,
     pub label: &'static str,
+    /// A name that ends with `-` gets a random end. Without a name, the engine chooses one.
+    pub hostname: Option<String>,
     pub has_network: bool,
 }
 

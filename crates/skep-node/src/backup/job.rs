@@ -10,14 +10,18 @@ use skep_api::{Availability, Node, NodeState, Service};
 use super::{
     BACKUP_JOB, COPY_MARK, TAKE_OVER,
     catalog::{Snapshot, list_backups},
-    completeness::{self, Pins, check_pins, check_volumes, describe_lost_images, list_pins},
-    host::{Chunk, Host},
-    node::{Order, save_node},
+    completeness::{
+        self, Pins, check_pins, check_volumes, describe_lost_images, judge_omissions, list_pins,
+    },
+    dumps::{DumpCommands, DumpRule},
+    host::{Chunk, Ended, Host},
+    locks::Lock,
+    node::{CHECKED_TAG, Order, save_node},
     owner::{self, Owner, Rival},
-    records::{ImageRecord, Record, format_records, parse_records},
+    records::{FORMAT, ImageRecord, Record, format_records, parse_records},
     remote::{remove_service, save_remote_node},
     report::{Records, Reports},
-    restic::{Restic, Target},
+    restic::{LOCKED, Restic, Target},
     retention::{Policy, select_unused},
 };
 use crate::{
@@ -61,11 +65,10 @@ pub async fn run_job(host: &Host, settings: &Settings) -> Result<()> {
     let mut job: Value = host.get(&format!("/services/{BACKUP_JOB}")).await?;
     let container = job["Spec"]["TaskTemplate"]["ContainerSpec"].take();
     let image = container["Image"].as_str().unwrap_or_default().into();
-    let target = &Target { location: settings.target.clone(), image };
-    let restic = Restic { host, target };
+    let target = Target { location: settings.target.clone(), image, generation: 0 };
     let earlier = &reports.last;
     let mut run =
-        Run { host, restic, settings, time, container, earlier, records: Records::new(host) };
+        Run { host, target, settings, time, container, earlier, records: Records::new(host) };
     let taken = run.take_backup().await;
     run.records.add_failure("take a backup", taken);
     let report = reports.replace(&run.records, &settings.task, &settings.target, time);
@@ -77,7 +80,7 @@ pub async fn run_job(host: &Host, settings: &Settings) -> Result<()> {
 
 struct Run<'a> {
     host: &'a Host,
-    restic: Restic<'a>,
+    target: Target,
     settings: &'a Settings,
     time: i64,
     /// The `ContainerSpec` of the job.
@@ -88,6 +91,10 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    fn restic(&self) -> Restic<'_> {
+        Restic { host: self.host, target: &self.target }
+    }
+
     async fn take_backup(&mut self) -> Result<()> {
         let host = self.host;
         let is_held = |node: &Node| node.labels.contains_key(HOLD_LABEL);
@@ -97,6 +104,7 @@ impl Run<'_> {
         );
         remove_service(host).await?;
         let (owner, snapshots) = self.open_repository().await?;
+        self.target.generation = owner.generation;
         let nodes = list_nodes(host).await?;
         let pins = list_pins(&nodes);
         let services: Vec<Service> = host.get("/services").await?;
@@ -106,8 +114,13 @@ impl Run<'_> {
         let images = self.find_saved_images(&owner, &snapshots, &services).await;
         let images =
             self.records.add_failure("read the previous backup", images).unwrap_or_default();
+        let is_checked = |image: &&ImageRecord| {
+            snapshots.iter().any(|one| one.id == image.snapshot && one.has_tag(CHECKED_TAG))
+        };
+        let checked = Vec::from_iter(images.iter().filter(is_checked).cloned());
         for node in &nodes {
-            let mut order = self.write_order(&services, &state, &images);
+            let mut order = self.write_order(&services, Some(&state), &checked);
+            order.excluded.extend(completeness::list_awaited(&services, &pins));
             let own = pins.keys().filter(|(id, _)| id == node.id.as_str());
             order.pinned = own.map(|(_, source)| source.clone()).collect();
             let saved = self.save_node(node, &pins, &order).await;
@@ -119,21 +132,24 @@ impl Run<'_> {
         if !self.records.has_errors() {
             let checked = check_volumes(&services, &pins, &self.records.all, self.earlier);
             self.records.add_failure("save all volumes", checked);
-            for record in describe_lost_images(&services, &self.records.all, &images) {
-                if let Record::Omitted { name, reason, .. } = &record {
-                    host.say(&format!("the backup lacks {name}: {reason}"));
-                }
-                self.records.all.push(record);
+        }
+        for record in describe_lost_images(&services, &self.records.all, &images) {
+            if let Record::Omitted { name, reason, .. } = &record {
+                host.say(&format!("the backup lacks {name}: {reason}"));
             }
+            self.records.all.push(record);
+        }
+        for text in judge_omissions(&mut self.records.all) {
+            self.records.add_error(text);
         }
 
-        let index = self.save_index(&owner, &objects).await?;
+        let index = self.save_index(&owner, &services, &objects).await?;
         let removed = self.remove_expired(&owner, &index).await;
         self.records.add_failure("remove expired backups", removed);
         if !self.records.has_errors() && !self.settings.heartbeat.is_empty() {
             // This program has no TLS, which would need a C compiler for each processor.
             let wget = ["wget", "-q", "-T", "30", "-O", "/dev/null", &self.settings.heartbeat];
-            let called = self.restic.run(&wget, &[]).await.and_then(|ended| ended.check());
+            let called = self.restic().run(&wget, &[]).await.and_then(|ended| ended.check());
             self.records.add_failure("call the heartbeat URL", called);
         }
         Ok(())
@@ -141,7 +157,8 @@ impl Run<'_> {
 
     /// Creates the repository if there is none, and refuses that of another swarm. Returns its snapshots.
     async fn open_repository(&self) -> Result<(Owner, Vec<Snapshot>)> {
-        let Self { host, restic, .. } = *self;
+        let host = self.host;
+        let restic = self.restic();
         let target = &self.settings.target;
         let takes_over = host.remove(&format!("/configs/{TAKE_OVER}")).await?;
         let mark = format!("/configs/{COPY_MARK}");
@@ -209,7 +226,9 @@ impl Run<'_> {
             "/swarm",
         ];
         let files = format!("{}/swarm:/swarm:ro", read_info("DockerRootDir"));
-        let snapshot = self.restic.save(&command, &[files]).await?;
+        let restic = self.restic();
+        let words = [&restic.format_backup("skep")[..], &command].concat();
+        let snapshot = self.run_unlocking(&words, &[files], "1m").await?.read_snapshot_id()?;
         let engine = read_info("ServerVersion").into();
         self.records.all.push(Record::State { engine, snapshot: snapshot.clone() });
         Ok(snapshot)
@@ -230,21 +249,29 @@ impl Run<'_> {
         let Some(newest) = backups.rfind(|one| one.swarm == owner.swarm) else {
             return Ok(reported);
         };
-        let index = self.restic.run_unlocking(&["dump", &newest.id, "/index.jsonl"], &[]).await?;
+        let index = self
+            .restic()
+            .run(&["restic", "--no-lock", "dump", &newest.id, "/index.jsonl"], &[])
+            .await?;
         let records = parse_records(&index.check()?.output)
             .map_err(|line| anyhow!("line {line} of its index has an unknown format"))?;
         Ok(list_saved_images(&records, snapshots))
     }
 
     /// Returns the order for the next node. `earlier` are the images of earlier runs.
-    fn write_order(&self, services: &[Service], state: &str, earlier: &[ImageRecord]) -> Order {
-        let unrestarted = services.iter().filter(|one| completeness::is_unrestarted(one));
+    fn write_order(
+        &self,
+        services: &[Service],
+        state: Option<&str>,
+        earlier: &[ImageRecord],
+    ) -> Order {
+        let read_rule = |one: &Service| Some((one.spec.name.clone(), DumpRule::read(&one.spec)?));
         let mut order = Order {
-            target: self.restic.target.clone(),
+            target: self.target.clone(),
             max_pause: self.settings.max_pause,
             time: self.time,
             coordinator: self.host.name.clone(),
-            state: state.into(),
+            state: state.map(String::from),
             uses: completeness::list_uses(services),
             added: completeness::list_added(services),
             excluded: list_unsaved(services),
@@ -253,7 +280,8 @@ impl Run<'_> {
                 .map(|one| (one.spec.name.clone(), AnonymousRules::read(&one.spec)))
                 .collect(),
             pinned: BTreeSet::new(),
-            skipped_dumps: unrestarted.map(|one| one.spec.name.clone()).collect(),
+            dumps: services.iter().filter_map(read_rule).collect(),
+            saved_dumps: BTreeSet::new(),
             images: completeness::list_images(services).into_keys().map(String::from).collect(),
             saved_images: earlier
                 .iter()
@@ -263,7 +291,7 @@ impl Run<'_> {
         };
         for record in &self.records.all {
             match record {
-                Record::Dump { service, .. } => order.skipped_dumps.extend([service.clone()]),
+                Record::Dump { dump, .. } => order.saved_dumps.extend([dump.service.clone()]),
                 Record::Image(image) => {
                     order.saved_images.extend([(image.id.clone(), image.snapshot.clone())]);
                 }
@@ -292,16 +320,28 @@ impl Run<'_> {
     }
 
     /// The index is the last snapshot of a backup, and its tags name the others. Without it, they do not count.
-    async fn save_index(&mut self, owner: &Owner, objects: &[Record]) -> Result<String> {
-        let own = &self.records.all;
-        let mut tags = format!("skep,index,format=1,time={},swarm={}", self.time, owner.swarm);
+    async fn save_index(
+        &mut self,
+        owner: &Owner,
+        services: &[Service],
+        objects: &[Record],
+    ) -> Result<String> {
+        let mut own = self.records.all.clone();
+        for record in &mut own {
+            if let Record::Dump { dump, .. } = record {
+                let service = services.iter().find(|one| one.spec.name == dump.service);
+                dump.commands = service.and_then(|one| DumpCommands::read(&one.spec));
+            }
+        }
+        let mut tags =
+            format!("skep,index,format={FORMAT},time={},swarm={}", self.time, owner.swarm);
         tags += &format!(",{}", owner::format_tag(owner.generation));
         tags += if self.records.has_errors() { "" } else { ",complete" };
         let parts = BTreeSet::from_iter(own.iter().filter_map(Record::find_part));
         tags.extend(parts.iter().map(|part| format!(",part={part}")));
         let text = Chunk::Output(format_records(own.iter().chain(objects)).into());
         let (ended, _) = self
-            .restic
+            .restic()
             .save_input("index.jsonl", &tags, stream::iter([Ok(text)]).boxed_local())
             .await?;
         let snapshot = ended.read_snapshot_id()?;
@@ -309,43 +349,93 @@ impl Run<'_> {
         Ok(snapshot)
     }
 
-    /// Only a complete backup lets older ones expire. Each step follows from a new list, because a removal can fail.
+    /// Each step follows from a new list, because a removal can fail.
     async fn remove_expired(&self, owner: &Owner, index: &str) -> Result<()> {
-        let mut snapshots = self.restic.list_snapshots().await?;
+        let mut snapshots = self.restic().list_snapshots().await?;
         // Another swarm may have taken the repository over during this run.
         self.check_owner(owner, &snapshots)?;
-        let is_complete = !self.records.has_errors();
-        if is_complete {
-            self.host.say("removing expired backups");
-            let backups = list_backups(&snapshots);
-            let is_whole = backups.iter().any(|one| one.id == index && one.is_complete);
-            ensure!(is_whole, "another client has removed a snapshot of the new backup");
-            let expired = self.settings.keep.select_expired(&backups, index);
-            if !expired.is_empty() {
-                let messages = self.forget(&expired, false).await?;
-                snapshots = self.check_removal(&expired, &messages).await?;
-            }
+        self.host.say("removing expired backups");
+        let backups = list_backups(&snapshots);
+        let is_whole = backups.iter().any(|one| one.id == index && one.is_complete);
+        ensure!(
+            is_whole || self.records.has_errors(),
+            "another client has removed a snapshot of the new backup"
+        );
+        let expired = self.settings.keep.select_expired(&backups, index);
+        if !expired.is_empty() {
+            let Some(messages) = self.forget(&expired, false).await? else { return Ok(()) };
+            snapshots = self.check_removal(&expired, &messages).await?;
         }
         let unused = select_unused(&snapshots);
-        if !unused.is_empty() {
-            let messages = self.forget(&unused, is_complete).await?;
-            if !messages.is_empty() {
-                self.check_removal(&unused, &messages).await?;
-            }
+        if !unused.is_empty()
+            && let Some(messages) = self.forget(&unused, true).await?
+            && !messages.is_empty()
+        {
+            self.check_removal(&unused, &messages).await?;
         }
         Ok(())
     }
 
     /// Returns restic's messages. Before 0.19, they are its only sign of a snapshot that the target has not removed.
-    async fn forget(&self, ids: &[String], prunes: bool) -> Result<String> {
-        let mut words = vec!["forget"];
+    /// Returns `None` if a lock postpones the removal.
+    async fn forget(&self, ids: &[String], prunes: bool) -> Result<Option<String>> {
+        let mut words = vec!["restic", "forget"];
         words.extend(prunes.then_some("--prune"));
         words.extend(ids.iter().map(String::as_str));
-        Ok(self.restic.run_unlocking(&words, &[]).await?.check()?.summarize_errors())
+        let ended = self.run_unlocking(&words, &[], "0s").await?;
+        if ended.code == LOCKED {
+            self.host
+                .say("a later run removes them, because another program has locked the target");
+            return Ok(None);
+        }
+        Ok(Some(ended.check()?.summarize_errors()))
+    }
+
+    /// Runs a command of restic. If that meets a lock, this removes the stale ones, and waits `patience` for the others.
+    async fn run_unlocking(
+        &self,
+        words: &[&str],
+        volumes: &[String],
+        patience: &str,
+    ) -> Result<Ended> {
+        let run = async |patience: &str| {
+            let retry = format!("--retry-lock={patience}");
+            self.restic().run(&[&words[..1], &[&*retry], &words[1..]].concat(), volumes).await
+        };
+        let ended = run("0s").await?;
+        if ended.code != LOCKED {
+            return Ok(ended);
+        }
+        self.remove_stale_locks().await?;
+        run(patience).await
+    }
+
+    /// A lock of this swarm is stale once its node has confirmed that no restic runs there.
+    async fn remove_stale_locks(&self) -> Result<()> {
+        let restic = self.restic();
+        restic.run(&["restic", "unlock"], &[]).await?.check()?;
+        let locks = Lock::list(restic).await?;
+        let stop = self.write_order(&[], None, &[]);
+        for node in list_nodes(self.host).await? {
+            let is_own = |lock: &&Lock| lock.is_of(node.id.as_str(), self.target.generation);
+            let own = Vec::from_iter(locks.iter().filter(is_own));
+            if own.is_empty() || node.availability != Availability::Active {
+                continue;
+            }
+            let stopped = self.save_node(&node, &Pins::new(), &stop).await;
+            if stopped.is_ok_and(|errors| errors.is_empty()) {
+                self.host
+                    .say(&format!("removing the locks of an earlier run on {}", node.hostname));
+                for lock in own {
+                    lock.remove(restic).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn check_removal(&self, ids: &[String], messages: &str) -> Result<Vec<Snapshot>> {
-        let snapshots = self.restic.list_snapshots().await?;
+        let snapshots = self.restic().list_snapshots().await?;
         let left = snapshots.iter().filter(|one| ids.contains(&one.id)).count();
         ensure!(
             left == 0,

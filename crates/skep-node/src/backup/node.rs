@@ -1,22 +1,27 @@
 //! Saves what one node has.
 
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
+    rc::Rc,
     time::Duration,
 };
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use skep_api::{Container, Volume};
 
 use super::{
     CACHE_VOLUME,
-    dumps::{Dump, select_dumps},
+    completeness::{LACKS_LAYERS, NOT_ADDED, NOT_PAUSED},
+    dumps::{COMMAND_VARIABLE, DumpRule, DumpedVolumes, PIPELINE_PROBE, RUN_COMMAND},
     groups::{VolumeUse, group_volumes, is_anonymous, is_exempt, list_uses},
-    host::{Host, skip_missing},
+    host::{Chunk, Ended, Host, Process, skip_missing},
+    image_check::ImageCheck,
     moment::{Group, await_health},
-    records::{ImageRecord, Record, VolumeRecord, format_records},
+    records::{ImageRecord, Record, SavedDump, VolumeRecord, format_records},
     report::Records,
     restic::{RESTIC_LABEL, Restic, Target},
 };
@@ -28,7 +33,8 @@ use crate::{
 /// The variable of a node's task that has its [`Order`].
 pub const ORDER_VARIABLE: &str = "ORDER";
 
-const NOT_ADDED: &str = "it has not been added to the backups";
+/// The tag of an image's snapshot that was checked for missing layers.
+pub(super) const CHECKED_TAG: &str = "checked";
 
 /// What a node needs to know of the swarm. A worker cannot ask for it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -39,20 +45,22 @@ pub struct Order {
     pub(super) time: i64,
     /// The node of the job.
     pub(super) coordinator: String,
-    /// The snapshot that the job has just saved there.
-    pub(super) state: String,
+    /// The snapshot that the job has just saved there. Without one, the node only stops the restic of earlier runs.
+    pub(super) state: Option<String>,
     /// The mounts of all services, also of those without a task on this node.
     pub(super) uses: Vec<VolumeUse>,
     /// The directories and devices that were added to the backups.
     pub(super) added: BTreeSet<String>,
-    /// The sources that the user keeps out of the backups.
+    /// The sources that the user keeps out of the backups, and those that wait for their data.
     pub(super) excluded: BTreeSet<String>,
     /// The rules for anonymous volumes, by the name of their service.
     pub(super) anonymous: BTreeMap<String, AnonymousRules>,
     /// The sources that are pinned to this node.
     pub(super) pinned: BTreeSet<String>,
-    /// The services whose volumes are copied, or whose dump another node has saved.
-    pub(super) skipped_dumps: BTreeSet<String>,
+    /// The rules for dumps, by the name of their service.
+    pub(super) dumps: BTreeMap<String, DumpRule>,
+    /// The services whose dumps another node has saved.
+    pub(super) saved_dumps: BTreeSet<String>,
     /// The names of the images that no registry is known to have.
     pub(super) images: BTreeSet<String>,
     /// The snapshot of each image that the repository has, by the image's ID.
@@ -81,12 +89,22 @@ struct Node<'a> {
     records: Records<'a>,
 }
 
+/// A task whose dump command has run.
+struct Dump<'c> {
+    service: &'c str,
+    task: &'c Container,
+    volumes: DumpedVolumes,
+    /// `None` if the command has failed.
+    snapshot: Option<String>,
+}
+
 impl Node<'_> {
     async fn save(&mut self) -> Result<()> {
         let Self { host, restic, order, .. } = *self;
         stop_leftovers(host).await?;
+        let Some(state) = &order.state else { return Ok(()) };
         if host.name != order.coordinator {
-            let is_same = restic.list_snapshots().await?.iter().any(|one| one.id == order.state);
+            let is_same = restic.list_snapshots().await?.iter().any(|one| one.id == *state);
             ensure!(
                 is_same,
                 "{} is another repository than on {}",
@@ -101,8 +119,9 @@ impl Node<'_> {
             self.records.add_failure(&format!("save image {name} on {}", host.name), result);
         }
         if order.has_binds {
-            let snapshot =
-                restic.save(&["/binds"], &[format!("{BINDS_DIRECTORY}:/binds:ro")]).await?;
+            let words = [&restic.format_backup("skep")[..], &["/binds"]].concat();
+            let saved = restic.run(&words, &[format!("{BINDS_DIRECTORY}:/binds:ro")]).await?;
+            let snapshot = saved.read_snapshot_id()?;
             self.records.all.push(Record::Binds { snapshot });
         }
         Ok(())
@@ -119,11 +138,7 @@ impl Node<'_> {
             select_volumes(listed, &containers, &order.added, &order.pinned);
         volumes.retain(|source, _| !order.excluded.contains(source));
         omitted.retain(|source, _| !order.excluded.contains(source));
-        self.records.all.extend(omitted.into_iter().map(|(name, reason)| Record::Omitted {
-            node: host.name.clone(),
-            name,
-            reason: reason.into(),
-        }));
+        omitted.into_iter().for_each(|(name, reason)| self.omit(&name, reason));
         let describe = |name: &String, snapshot: &str, dump_of: Option<&str>| {
             Record::Volume(VolumeRecord {
                 node: host.name.clone(),
@@ -135,44 +150,39 @@ impl Node<'_> {
             })
         };
 
-        let dumps = select_dumps(&containers, &order.skipped_dumps);
-        let mut uses = [list_uses(&containers), order.uses.clone()].concat();
-        let dumped = list_dumped(&dumps, &uses);
-        for dump in &dumps {
-            let service = dump.service;
-            host.say(&format!("dumping {service}"));
-            let saved = dump.save(restic).await;
-            let Some(snapshot) =
-                self.records.add_failure(&format!("dump {service} on {}", host.name), saved)
-            else {
-                continue;
-            };
-            let own = dumped
-                .iter()
-                .filter(|(name, owner)| **owner == service && volumes.contains_key(*name));
-            let replaced =
-                Vec::from_iter(own.map(|(name, _)| describe(name, &snapshot, Some(service))));
-            self.records.all.push(Record::Dump {
-                node: host.name.clone(),
-                service: service.into(),
-                snapshot,
-            });
-            self.records.all.extend(replaced);
+        let uses = [list_uses(&containers), order.uses.clone()].concat();
+        let mut dumps = self.save_dumps(&containers, &uses).await;
+        let mut copied = BTreeSet::from_iter(volumes.keys().cloned());
+        for dump in &mut dumps {
+            dump.volumes.names.retain(|name| volumes.contains_key(name));
+            if dump.volumes.are_replaced {
+                copied = &copied - &dump.volumes.names;
+            } else if !order.dumps[dump.service].may_pause() {
+                dump.volumes.names.iter().for_each(|name| self.omit(name, NOT_PAUSED));
+                copied = &copied - &dump.volumes.names;
+            }
         }
-
-        uses.retain(|one| dumps.iter().all(|dump| dump.service != one.owner));
-        let copied = volumes.keys().filter(|name| !dumped.contains_key(*name)).cloned().collect();
         let mut healthy = BTreeSet::new();
-        for volumes in &group_volumes(&copied, &uses) {
+        for volumes in &group_volumes(&copied.clone(), &uses) {
             let names = Vec::from_iter(volumes.iter().map(String::as_str)).join(" ");
             host.say(&format!("saving {names}"));
             let saved =
                 Group { restic, volumes, max_pause: order.max_pause }.save(&mut healthy).await;
-            if let Some(snapshot) =
-                self.records.add_failure(&format!("save {names} on {}", host.name), saved)
-            {
-                self.records.all.extend(volumes.iter().map(|name| describe(name, &snapshot, None)));
+            match self.records.add_failure(&format!("save {names} on {}", host.name), saved) {
+                Some(snapshot) => {
+                    let records = volumes.iter().map(|name| describe(name, &snapshot, None));
+                    self.records.all.extend(records);
+                }
+                None => copied = &copied - volumes,
             }
+        }
+        for Dump { service, task, volumes, snapshot } in dumps {
+            let Some(snapshot) = snapshot else { continue };
+            let replaced = &volumes.names - &copied;
+            let records = replaced.iter().map(|name| describe(name, &snapshot, Some(service)));
+            self.records.all.extend(records);
+            let dump = SavedDump::describe(&host.name, task, volumes.names, &copied);
+            self.records.all.push(Record::Dump { dump, snapshot });
         }
         for id in healthy {
             let resumed = await_health(host, &id).await;
@@ -181,15 +191,68 @@ impl Node<'_> {
         Ok(())
     }
 
+    fn omit(&mut self, name: &str, reason: &str) {
+        let node = self.host.name.clone();
+        self.records.all.push(Record::Omitted { node, name: name.into(), reason: reason.into() });
+    }
+
+    /// Saves the dump of one running task of each service.
+    async fn save_dumps<'c>(
+        &mut self,
+        containers: &'c [Container],
+        uses: &[VolumeUse],
+    ) -> Vec<Dump<'c>> {
+        let Self { host, restic, order, .. } = *self;
+        let mut seen = order.saved_dumps.clone();
+        let mut dumps = Vec::new();
+        for task in containers.iter().filter(|one| one.state == "running") {
+            let Some(service) = task.service() else { continue };
+            let Some(rule) = order.dumps.get(service) else { continue };
+            if !seen.insert(service.into()) {
+                continue;
+            }
+            let mut volumes = rule.select_volumes(task, uses);
+            if rule.needs_probe() && !notices_broken_pipelines(host, task).await {
+                host.say(&format!(
+                    "no shell of {service} has pipefail, so its files are saved too"
+                ));
+                volumes.are_replaced = false;
+            }
+            host.say(&format!("dumping {service}"));
+            let saved = save_dump(restic, service, task, &rule.commands.dump).await;
+            let action = format!("dump {service} on {}", host.name);
+            dumps.push(Dump {
+                service,
+                task,
+                volumes,
+                snapshot: self.records.add_failure(&action, saved),
+            });
+        }
+        dumps
+    }
+
     /// An image has one snapshot, which all nodes and all backups share.
     async fn save_image(&mut self, name: &str, saved: &mut BTreeMap<String, String>) -> Result<()> {
         let host = self.host;
         let Some(image) = host.engine.image(name, &host.cancel).await? else { return Ok(()) };
         if !saved.contains_key(&image.id) {
             host.say(&format!("saving image {name}"));
-            let archive = host.streams.export_image(&image.id).await?;
-            let (ended, _) = self.restic.save_input("image.tar", "skep", archive).await?;
-            saved.insert(image.id.clone(), ended.read_snapshot_id()?);
+            let check = Rc::new(RefCell::new(ImageCheck::default()));
+            let reader = check.clone();
+            let archive = host.streams.export_image(&image.id).await?.inspect_ok(move |chunk| {
+                if let Chunk::Output(bytes) = chunk {
+                    reader.borrow_mut().read(bytes);
+                }
+            });
+            let tags = format!("skep,{CHECKED_TAG}");
+            let (ended, _) =
+                self.restic.save_input("image.tar", &tags, archive.boxed_local()).await?;
+            let snapshot = ended.read_snapshot_id()?;
+            if !check.borrow().is_whole() {
+                self.omit(name, LACKS_LAYERS);
+                return Ok(());
+            }
+            saved.insert(image.id.clone(), snapshot);
         }
         self.records.all.push(Record::Image(ImageRecord {
             name: name.into(),
@@ -198,6 +261,39 @@ impl Node<'_> {
             id: image.id,
         }));
         Ok(())
+    }
+}
+
+async fn start_command(host: &Host, task: &Container, command: &str) -> Result<Process> {
+    let shell = ["sh", "-c", RUN_COMMAND].map(String::from).into();
+    host.streams.start_command(&task.id, shell, vec![format!("{COMMAND_VARIABLE}={command}")]).await
+}
+
+/// A probe that cannot run only costs a pause.
+async fn notices_broken_pipelines(host: &Host, task: &Container) -> bool {
+    let probe = async {
+        let Process { output, exit, input: _input } =
+            start_command(host, task, PIPELINE_PROBE).await?;
+        Ended::collect(output, exit).await?.check()
+    };
+    probe.await.is_ok()
+}
+
+/// Returns the snapshot.
+async fn save_dump(
+    restic: Restic<'_>,
+    service: &str,
+    task: &Container,
+    command: &str,
+) -> Result<String> {
+    let Process { output, exit, input: _input } = start_command(restic.host, task, command).await?;
+    let (saved, source) = restic.save_input(&format!("{service}.dump"), "skep", output).await?;
+    // Without a source, restic has failed first, and the command has lost its reader.
+    let Some(source) = source else { return saved.read_snapshot_id() };
+    match (exit.await?, source.summarize_errors()) {
+        (0, _) => saved.read_snapshot_id(),
+        (code, text) if text.is_empty() => bail!("its command has ended with exit code {code}"),
+        (code, text) => bail!("its command has ended with exit code {code}: {text}"),
     }
 }
 
@@ -271,29 +367,12 @@ fn is_disposable(name: &str) -> bool {
         || is_anonymous(name)
 }
 
-/// Returns the volumes whose writers all have a dump, each with the service whose dump replaces it.
-fn list_dumped<'a>(dumps: &[Dump<'a>], uses: &[VolumeUse]) -> BTreeMap<String, &'a str> {
-    let has_dump = |owner: &str| dumps.iter().any(|dump| dump.service == owner);
-    let is_copied = |name: &str| {
-        uses.iter().any(|one| one.volume == name && one.is_writable && !has_dump(&one.owner))
-    };
-    let written = dumps.iter().flat_map(|dump| {
-        let mounts = dump.container.mounts.iter().filter(|mount| mount.is_writable);
-        mounts.filter_map(|mount| Some((mount.name.clone()?, dump.service)))
-    });
-    written.filter(|(name, _)| !is_copied(name)).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::{DUMP_LABEL, RESTORE_LABEL},
-        *,
-    };
+    use super::*;
 
-    fn describe_task(service: &str, mounts: &[&str], has_dump: bool) -> Container {
-        let command = if has_dump { "cat" } else { "" };
-        let labels = json!({"com.docker.swarm.service.name": service, DUMP_LABEL: command, RESTORE_LABEL: command});
+    fn describe_task(service: &str, mounts: &[&str]) -> Container {
+        let labels = json!({"com.docker.swarm.service.name": service});
         let mounts = Vec::from_iter(mounts.iter().map(|mount| {
             let source = mount.trim_end_matches(":ro");
             json!({"Name": (!source.starts_with('/')).then_some(source), "Source": source, "RW": source == *mount})
@@ -317,7 +396,7 @@ mod tests {
         }
         let added =
             ["/srv/bü cher", "/srv/idle", "/srv/elsewhere", "added"].map(String::from).into();
-        let tasks = [describe_task("web", &mounts, false)];
+        let tasks = [describe_task("web", &mounts)];
         let (volumes, omitted) =
             select_volumes(&listed, &tasks, &added, &["/srv/idle".into()].into());
         let saved = ["/srv/bü cher", "/srv/idle", &used, "added", "data", "used.old"];
@@ -340,24 +419,11 @@ mod tests {
             let labels = json!({"skep.data.scratch": "/work", "skep.backup.exclude": "/videos"});
             let spec = json!({"Mode": {"Replicated": {"Replicas": replicas}}, "Labels": labels});
             let rules = AnonymousRules::read(&serde_json::from_value(spec).unwrap());
-            let mut tasks = [describe_task(service, &[&volume], false)];
+            let mut tasks = [describe_task(service, &[&volume])];
             tasks[0].mounts[0].destination = target.into();
             forget_scratch(&mut tasks, &[("web".into(), rules)].into());
             let (volumes, _) = select_volumes(&listed, &tasks, &BTreeSet::new(), &BTreeSet::new());
             assert_eq!(volumes.contains_key(&volume), is_saved, "{service} {replicas} {target}");
         }
-    }
-
-    #[test]
-    fn a_dump_only_replaces_volumes_that_no_other_service_writes() {
-        let containers = [
-            describe_task("db", &["rows", "both", "read:ro"], true),
-            describe_task("db", &["rows"], true),
-            describe_task("web", &["both", "rows:ro"], false),
-            describe_task("once", &["notes"], true),
-        ];
-        let dumps = select_dumps(&containers, &["once".into()].into());
-        assert_eq!(dumps.len(), 1);
-        assert_eq!(list_dumped(&dumps, &list_uses(&containers)), [("rows".into(), "db")].into());
     }
 }

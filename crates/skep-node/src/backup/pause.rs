@@ -115,7 +115,7 @@ pub(super) async fn while_paused<T>(
         resume_containers(&host.engine, containers).await?;
         ensure!(
             !is_late,
-            "the pause has reached its limit of {seconds} s: raise `max-pause`, or declare a dump"
+            "the pause has reached its limit of {seconds} s: raise `max-pause`, or let a dump replace the volume"
         );
         Ok(false)
     };

@@ -1,12 +1,20 @@
 //! The lines of JSON in the index of a backup, and in the report of a run. Both are stored formats.
-//!
-//! Earlier releases refuse a kind of record that they do not know, and their job depends on the order of the fields.
+
+use std::collections::BTreeSet;
 
 use secrecy::{ExposeSecret as _, SecretString};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
-use skep_api::NodeId;
+use skep_api::{Container, NodeId};
 use skep_model::Role;
+
+use super::{
+    dumps::DumpCommands,
+    groups::{is_anonymous, name_owner},
+};
+
+/// The format of the backups that this release writes.
+pub const FORMAT: u64 = 2;
 
 /// One line. Each `snapshot` is an ID of restic, and each time is in seconds since 1970.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -28,8 +36,8 @@ pub enum Record {
     Object(String, String),
     Volume(VolumeRecord),
     Dump {
-        node: String,
-        service: String,
+        #[serde(flatten)]
+        dump: SavedDump,
         snapshot: String,
     },
     Image(ImageRecord),
@@ -85,6 +93,42 @@ pub struct VolumeRecord {
     /// The service whose dump the snapshot has instead of the volume's files.
     pub dump_of: Option<String>,
     pub labels: Value,
+}
+
+/// The output of a service's dump command, in either kind of backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedDump {
+    pub service: String,
+    /// The node of the task that has written it.
+    pub node: String,
+    /// The volumes of that node that a restore empties for it.
+    #[serde(default)]
+    pub volumes: BTreeSet<String>,
+    /// Whether the backup has the service's data as files too, so that a restore only loads the dump on request.
+    #[serde(default)]
+    pub is_addition: bool,
+    /// They may contain a password, so no log and no report has them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commands: Option<DumpCommands>,
+}
+
+impl SavedDump {
+    /// Describes the dump of a `task` that fills these `volumes`. The backup has the files of the `copied` volumes.
+    pub fn describe(
+        node: &str,
+        task: &Container,
+        mut volumes: BTreeSet<String>,
+        copied: &BTreeSet<String>,
+    ) -> Self {
+        // A new task gets an empty anonymous volume, so only the dump can bring its data back.
+        let has_files = |name: &str| copied.contains(name) && !is_anonymous(name);
+        let mut written = task.mounts.iter().filter(|mount| mount.is_writable);
+        let is_addition = volumes.iter().all(|name| has_files(name))
+            && written.any(|mount| has_files(mount.name_or_path()));
+        volumes.retain(|name| !is_anonymous(name));
+        let service = name_owner(task).into();
+        Self { service, node: node.into(), volumes, is_addition, commands: None }
+    }
 }
 
 /// An image that no registry has.

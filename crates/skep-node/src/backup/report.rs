@@ -26,12 +26,12 @@ impl<'a> Records<'a> {
 
     /// Records and logs the error of an `action`, if it has failed. The run continues with the rest.
     pub(super) fn add_failure<T>(&mut self, action: &str, result: Result<T>) -> Option<T> {
-        let record = |error| {
-            let text = format!("cannot {action}: {error:#}");
-            self.host.say(&text);
-            self.all.push(Record::Error(text));
-        };
-        result.map_err(record).ok()
+        result.map_err(|error| self.add_error(format!("cannot {action}: {error:#}"))).ok()
+    }
+
+    pub(super) fn add_error(&mut self, text: String) {
+        self.host.say(&text);
+        self.all.push(Record::Error(text));
     }
 
     pub(super) fn has_errors(&self) -> bool {

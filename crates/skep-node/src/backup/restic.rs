@@ -21,7 +21,7 @@ pub(super) const RESTIC_LABEL: &str = "skep.backup.restic";
 /// restic's exit codes.
 pub(super) const FILES_UNREAD: i64 = 3;
 const NO_REPOSITORY: i64 = 10;
-const LOCKED: i64 = 11;
+pub(super) const LOCKED: i64 = 11;
 
 /// The limits for the quoted messages of a program.
 const MAX_LINES: usize = 3;
@@ -33,6 +33,8 @@ pub(super) struct Target {
     pub(super) location: String,
     /// The image of the job, which has restic.
     pub(super) image: String,
+    /// The generation of the swarm, which the locks of its restic name.
+    pub(super) generation: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -41,17 +43,20 @@ pub(super) struct Restic<'a> {
     pub(super) target: &'a Target,
 }
 
+/// Returns the start of the host names of restic's containers on a node.
+pub(super) fn format_host_prefix(node: &str, generation: i64) -> String {
+    format!("skep-{node}-{generation}-")
+}
+
 impl Restic<'_> {
-    /// Runs a function of `restic.sh`, or a program of the image. Also returns the errors in the `input`, unless
-    /// the program has failed before the end of its input.
-    async fn pipe(
+    /// Describes a container that runs a function of `restic.sh`, or a program of the image.
+    fn describe_launch(
         self,
         words: &[&str],
         volumes: &[String],
         mut binds: Vec<(String, String)>,
-        mut input: Chunks,
-    ) -> Result<(Ended, Option<Ended>)> {
-        let Target { location, image } = self.target;
+    ) -> Result<Launch> {
+        let Target { location, image, generation } = self.target;
         if let Some((path, _)) =
             binds.iter().find(|(path, _)| Path::new(location).starts_with(path))
         {
@@ -59,14 +64,20 @@ impl Restic<'_> {
         }
         binds.extend(location.starts_with('/').then(|| (location.clone(), "/repository".into())));
         let command = ["sh", "-c", RESTIC_SCRIPT, "restic"].iter().chain(words);
-        let launch = Launch {
+        let node = self.host.info["Swarm"]["NodeID"].as_str().unwrap_or_default();
+        Ok(Launch {
             image: image.clone(),
             command: command.map(ToString::to_string).collect(),
             volumes: [&[format!("{CACHE_VOLUME}:/cache")], volumes].concat(),
             binds,
             label: RESTIC_LABEL,
+            hostname: Some(format_host_prefix(node, *generation)),
             has_network: true,
-        };
+        })
+    }
+
+    /// Runs a container. Also returns the errors in the `input`, unless the program has failed before the end of its input.
+    async fn pipe(self, launch: Launch, mut input: Chunks) -> Result<(Ended, Option<Ended>)> {
         let Process { input: mut pipe, output, exit } =
             self.host.streams.start_container(launch).await.context("cannot start restic")?;
         let write = async {
@@ -111,17 +122,15 @@ impl Restic<'_> {
         volumes: &[String],
         binds: Vec<(String, String)>,
     ) -> Result<Ended> {
-        Ok(self.pipe(words, volumes, binds, stream::empty().boxed_local()).await?.0)
+        let launch = self.describe_launch(words, volumes, binds)?;
+        Ok(self.pipe(launch, stream::empty().boxed_local()).await?.0)
     }
 
-    /// Runs restic. It never ignores a lock by itself, not even one that no process has renewed for 30 minutes.
-    pub(super) async fn run_unlocking(self, words: &[&str], volumes: &[String]) -> Result<Ended> {
-        let ended = self.run(&[&["restic", "--retry-lock=0s"], words].concat(), volumes).await?;
-        if ended.code != LOCKED {
-            return Ok(ended);
-        }
-        self.run(&["restic", "unlock"], &[]).await?.check()?;
-        self.run(&[&["restic"], words].concat(), volumes).await
+    /// As [`run`](Self::run), in a container with this host name.
+    pub(super) async fn run_as(self, hostname: &str, words: &[&str]) -> Result<Ended> {
+        let launch = self.describe_launch(words, &[], Vec::new())?;
+        let launch = Launch { hostname: Some(hostname.into()), ..launch };
+        Ok(self.pipe(launch, stream::empty().boxed_local()).await?.0)
     }
 
     /// Returns skep's snapshots, the oldest first; `None` if the target has no repository.
@@ -141,10 +150,9 @@ impl Restic<'_> {
             .with_context(|| format!("{} has no repository", self.target.location))
     }
 
-    /// Saves what the arguments of `restic backup` name, and returns the snapshot's ID.
-    pub(super) async fn save(self, words: &[&str], volumes: &[String]) -> Result<String> {
-        let backup = ["backup", "--json", "--tag", "skep", "--host", &self.host.name];
-        self.run_unlocking(&[&backup, words].concat(), volumes).await?.read_snapshot_id()
+    /// Returns the start of a command that saves a snapshot.
+    pub(super) fn format_backup<'w>(&'w self, tags: &'w str) -> [&'w str; 7] {
+        ["restic", "backup", "--json", "--tag", tags, "--host", &self.host.name]
     }
 
     /// Saves `input` as a file. restic refuses an empty input. The result is that of [`pipe`](Self::pipe).
@@ -154,14 +162,9 @@ impl Restic<'_> {
         tags: &str,
         input: Chunks,
     ) -> Result<(Ended, Option<Ended>)> {
-        let backup = ["restic", "backup", "--json", "--tag", tags, "--host", &self.host.name];
-        self.pipe(
-            &[&backup[..], &["--stdin", "--stdin-filename", name]].concat(),
-            &[],
-            Vec::new(),
-            input,
-        )
-        .await
+        let words =
+            [&self.format_backup(tags)[..], &["--stdin", "--stdin-filename", name]].concat();
+        self.pipe(self.describe_launch(&words, &[], Vec::new())?, input).await
     }
 }
 

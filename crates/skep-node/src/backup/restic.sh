@@ -37,6 +37,18 @@ list_snapshots() {
   return $status
 }
 
+# A lock can disappear between the two commands.
+list_locks() {
+  ids=$(restic --no-lock list locks)
+  for id in $ids; do restic --no-lock cat lock "$id" || true; done
+}
+
+# Removes the lock of the process $1, in a container with that lock's host name. No new process may get the same ID.
+remove_lock() {
+  until [ "$(sh -c 'echo $$')" -gt "$1" ]; do :; done
+  restic unlock
+}
+
 # restic skips a file whose times have not changed, but a program can keep writing to a memory-mapped page without
 # changing them. Only its first write after a sync does. So the files that have changed since the last sync get a new
 # ctime after each copy, and the next copy reads them again.

@@ -1,6 +1,9 @@
 //! Chooses the snapshots to remove. Indexes expire first, and another snapshot only goes once no index names it.
 
-use std::{collections::BTreeSet, str::FromStr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    str::FromStr,
+};
 
 use jiff::Timestamp;
 
@@ -53,12 +56,12 @@ impl Policy {
         kept
     }
 
-    /// Returns the indexes that expire after the complete backup `own`. An incomplete backup never takes the place of a
-    /// complete one, and `own` stays even if the clock is wrong.
+    /// Returns the indexes that expire after the backup `own`, which stays even if the clock is wrong. An incomplete backup
+    /// never takes the place of a complete one, and stays while it has the last copy of a volume.
     pub fn select_expired(&self, backups: &[ListedBackup], own: &str) -> Vec<String> {
         let all = Vec::from_iter(backups);
         let complete = Vec::from_iter(backups.iter().filter(|one| one.is_complete));
-        let of_all = self.select_kept(&all);
+        let of_all = &self.select_kept(&all) | &select_last_copies(backups);
         let of_complete = self.select_kept(&complete);
         let is_kept = |backup: &ListedBackup| {
             let kept = if backup.is_complete { &of_complete } else { &of_all };
@@ -66,6 +69,19 @@ impl Policy {
         };
         backups.iter().filter(|one| !is_kept(one)).map(|one| one.id.clone()).collect()
     }
+}
+
+/// Returns the IDs of the backups that have the newest copy of a volume or dump. What a later complete backup lacks is
+/// not needed any more.
+fn select_last_copies(backups: &[ListedBackup]) -> BTreeSet<&str> {
+    let recent = backups.iter().rev().take_while(|one| !one.is_complete);
+    let mut newest = BTreeMap::new();
+    for backup in recent {
+        for copy in &backup.copies {
+            newest.entry(copy).or_insert(backup.id.as_str());
+        }
+    }
+    newest.into_values().collect()
 }
 
 /// Returns the snapshots that no index names: live copies, the parts of expired backups, and what killed runs have left.
@@ -110,6 +126,23 @@ mod tests {
         for invalid in ["", "--keep-last=0", "--keep-often=1", "--keep-last"] {
             assert!(invalid.parse::<Policy>().is_err(), "{invalid}");
         }
+    }
+
+    #[test]
+    fn incomplete_backups_expire_except_for_the_last_copy_of_a_volume() {
+        let mut snapshots = vec![
+            Snapshot::of_volume("a", "web1", "data"),
+            Snapshot::of_volume("b", "web2", "data"),
+            describe_index("1", 1, ",part=a,part=b,complete"),
+            describe_index("2", 2, ",part=a,part=b"),
+            describe_index("3", 3, ",part=a,part=b"),
+            describe_index("4", 4, ",part=a"),
+            describe_index("5", 5, ",part=a"),
+        ];
+        let policy: Policy = "--keep-last=1".parse().unwrap();
+        assert_eq!(policy.select_expired(&list_backups(&snapshots), "5"), ["2", "4"]);
+        snapshots.push(describe_index("6", 6, ",part=a,complete"));
+        assert_eq!(policy.select_expired(&list_backups(&snapshots), "6").len(), 5);
     }
 
     proptest! {

@@ -5,7 +5,7 @@ use std::{io, path::Path};
 use serde_json::{Value, json};
 use skep_engine::memory::{Answering, Asked, Engines};
 use skep_node::backup::{
-    DUMP_LABEL, RESTORE_LABEL,
+    DUMP_LABEL, REPLACES_LABEL, RESTORE_LABEL,
     node::{format_answer, save_node},
 };
 use tokio::time::Instant;
@@ -58,7 +58,10 @@ impl World {
             })),
             ["GET", "services"] => Value::from_iter(CONTAINERS.map(|(_, name, volumes)| {
                 let mounts = Vec::from_iter(volumes.iter().map(|name| json!({"Type": "volume", "Source": name})));
-                json!({"Spec": {"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": "app", "Mounts": mounts}}}})
+                let command = if name == "db" { "cat" } else { "" };
+                let container = json!({"Image": "app", "Mounts": mounts, "Labels": {DUMP_LABEL: command, RESTORE_LABEL: command}});
+                let labels = Value::from_iter(state.replaces.map(|paths| (REPLACES_LABEL, paths)));
+                json!({"Spec": {"Name": name, "Labels": labels, "TaskTemplate": {"ContainerSpec": container}}})
             })),
             ["GET", "services", _] => json!({"Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "restic"}}}}),
             ["DELETE", "services", _] => match state.node_task.take() {
@@ -127,11 +130,10 @@ impl World {
 }
 
 fn describe_container((_, name, volumes): &(&str, &str, &[&str])) -> Value {
-    let command = if *name == "db" { "cat" } else { "" };
     json!({
         "Id": name,
         "State": "running",
-        "Labels": {"com.docker.swarm.service.name": name, DUMP_LABEL: command, RESTORE_LABEL: command},
-        "Mounts": Vec::from_iter(volumes.iter().map(|name| json!({"Name": name, "RW": true}))),
+        "Labels": {"com.docker.swarm.service.name": name},
+        "Mounts": Vec::from_iter(volumes.iter().map(|name| json!({"Name": name, "Destination": format!("/{name}"), "RW": true}))),
     })
 }

@@ -8,7 +8,7 @@ mod world;
 
 use std::time::Duration;
 
-use skep_node::backup::retention::select_unused;
+use skep_node::backup::{catalog::list_backups, retention::select_unused};
 use tokio::task::LocalSet;
 
 use crate::world::{Actor, Fault, World};
@@ -51,6 +51,7 @@ fn no_fault_at_any_step_costs_a_backup_or_leaves_a_task_paused() {
                 let state = world.lock();
                 assert_eq!(state.list_complete().len(), 2, "after {fault:?} at step {step}");
                 assert_eq!(select_unused(&state.list_snapshots()), [""; 0]);
+                assert_eq!(state.locks, [], "after {fault:?} at step {step}");
             });
         }
         // The job repeats a copy whose watchdog has died.
@@ -71,6 +72,62 @@ fn a_deleted_image_stays_in_the_backups_also_without_the_last_report() {
         world.lock().configs.clear();
         fill_repository(&world).await;
     });
+}
+
+/// Each run checks that a complete backup has the files of `rows`, unless the dump replaces them.
+#[test]
+fn a_dump_only_replaces_the_files_that_the_user_has_listed() {
+    for (replaces, has_paused, error) in [
+        (Some(""), true, ""),
+        (Some("/rows"), false, ""),
+        (None, false, "cannot save rows on worker: only a dump has its data"),
+    ] {
+        simulate(async |world| {
+            world.lock().replaces = replaces;
+            let errors = world.run_job().await.concat();
+            assert!(errors.contains(error) && errors.is_empty() == error.is_empty(), "{errors}");
+            assert_eq!(world.lock().resumed.iter().any(|(_, id)| id == "db"), has_paused);
+        });
+    }
+}
+
+#[test]
+fn failing_runs_neither_fill_the_target_nor_displace_a_complete_backup() {
+    simulate(async |world| {
+        fill_repository(&world).await;
+        world.lock().replaces = None;
+        for _ in 0..5 {
+            assert_ne!(world.run_job().await, [""; 0]);
+        }
+        let all = list_backups(&world.lock().list_snapshots());
+        let states = Vec::from_iter(all.iter().map(|one| one.is_complete));
+        assert_eq!(states, [true, true, false, false]);
+    });
+}
+
+#[test]
+fn an_image_without_a_layer_fails_the_run() {
+    simulate(async |world| {
+        world.lock().lacks_layer = true;
+        assert!(world.run_job().await.concat().contains("without all its layers"));
+        world.lock().lacks_layer = false;
+        assert_eq!(world.run_job().await, [""; 0]);
+    });
+}
+
+#[test]
+fn the_lock_of_another_program_stays_and_postpones_the_expiry() {
+    for name in ["laptop", "skep-worker-7-0a1b2c3d"] {
+        simulate(async |world| {
+            fill_repository(&world).await;
+            world.lock().locks.push((name.into(), false));
+            assert_eq!(world.run_job().await, [""; 0]);
+            assert_eq!(world.lock().list_complete().len(), 3);
+            assert_eq!(world.lock().locks.pop(), Some((name.into(), false)));
+            assert_eq!(world.run_job().await, [""; 0]);
+            assert_eq!(world.lock().list_complete().len(), 2);
+        });
+    }
 }
 
 #[test]

@@ -30,6 +30,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The exit code of a killed process.
 const KILLED: i64 = 137;
 
+/// The exit code of restic for a locked repository.
+const LOCKED: i64 = 11;
+
 pub(crate) struct Processes {
     pub(crate) world: World,
     pub(crate) node: &'static str,
@@ -44,31 +47,59 @@ impl World {
     }
 
     /// Returns a stream whose second half can break off.
-    fn stream_data(&self) -> Chunks {
+    fn stream_data(&self, first: Vec<u8>, second: &'static str) -> Chunks {
         let world = self.clone();
-        let rest = async move {
-            world.take_failing_step().await.map(|()| Chunk::Output(" and rest".into()))
-        };
-        stream::once(ready(Ok(Chunk::Output("half".into()))))
-            .chain(rest.into_stream())
-            .boxed_local()
+        let rest =
+            async move { world.take_failing_step().await.map(|()| Chunk::Output(second.into())) };
+        stream::once(ready(Ok(Chunk::Output(first.into())))).chain(rest.into_stream()).boxed_local()
     }
 
     /// Returns standard output and standard error.
     async fn run_restic(&self, launch: &Launch, input: &str) -> Result<(String, &'static str)> {
         let words = Vec::from_iter(launch.command.iter().skip(4).map(String::as_str));
-        let list_values = |option: &'static str| {
-            words.windows(2).filter(move |pair| pair[0] == option).map(|pair| pair[1])
-        };
         self.take_failing_step().await?;
         if words == ["list_snapshots"] {
             return Ok((json!(self.lock().snapshots).to_string(), ""));
+        }
+        match words[..] {
+            ["restic", "unlock"] => return Ok((String::new(), "")),
+            ["list_locks"] => {
+                let locks = self.lock().locks.clone().into_iter();
+                let lines = locks.map(|(name, _)| json!({"hostname": name, "pid": 9}).to_string());
+                return Ok((lines.collect(), ""));
+            }
+            ["remove_lock", _] => {
+                self.lock().locks.retain(|(name, _)| Some(name) != launch.hostname.as_ref());
+                return Ok((String::new(), ""));
+            }
+            _ => {}
         }
         if let [.., "dump", id, path] = words[..] {
             let state = self.lock();
             let snapshot = state.snapshots.iter().find(|one| one["id"] == id).unwrap();
             return Ok((snapshot["content"][&path[1..]].as_str().unwrap().into(), ""));
         }
+        let is_exclusive = words.contains(&"forget");
+        if self.lock().locks.iter().any(|(_, is_alone)| *is_alone || is_exclusive) {
+            bail!("locked");
+        }
+        // A restic that is killed or fails leaves its lock.
+        let name = format!("{}{}", launch.hostname.as_ref().unwrap(), self.lock().create_id());
+        self.lock().locks.push((name.clone(), is_exclusive));
+        let written = self.write_repository(launch, &words, input).await?;
+        self.lock().locks.retain(|(other, _)| *other != name);
+        Ok(written)
+    }
+
+    async fn write_repository(
+        &self,
+        launch: &Launch,
+        words: &[&str],
+        input: &str,
+    ) -> Result<(String, &'static str)> {
+        let list_values = |option: &'static str| {
+            words.windows(2).filter(move |pair| pair[0] == option).map(|pair| pair[1])
+        };
         if words.contains(&"forget") {
             let mut errors = "";
             // restic removes several snapshots in no particular order.
@@ -139,7 +170,11 @@ impl Streams for Processes {
                     own_output.write_all(output.as_bytes()).await?;
                     anyhow::Ok(own_errors.write_all(errors.as_bytes()).await?)
                 });
-                task.map(|ended| Ok(ended.map_or(KILLED, |run| run.is_err().into()))).boxed_local()
+                let read_code = |run: Result<()>| match run {
+                    Err(error) if error.to_string() == "locked" => LOCKED,
+                    run => run.is_err().into(),
+                };
+                task.map(move |ended| Ok(ended.map_or(KILLED, read_code))).boxed_local()
             };
             let errors = ReaderStream::new(errors).map_ok(Chunk::Errors);
             let output = ReaderStream::new(output)
@@ -157,13 +192,21 @@ impl Streams for Processes {
         _: Vec<String>,
         _: Vec<String>,
     ) -> LocalBoxFuture<'a, Result<Process>> {
-        let output = self.world.stream_data();
+        let output = self.world.stream_data("half".into(), " and rest");
         ready(Ok(Process { input: Box::pin(sink()), output, exit: ready(Ok(0)).boxed_local() }))
             .boxed_local()
     }
 
     fn export_image<'a>(&'a self, _: &'a str) -> LocalBoxFuture<'a, Result<Chunks>> {
-        ready(Ok(self.world.stream_data())).boxed_local()
+        let mut archive = tar::Builder::new(Vec::new());
+        let layer = if self.world.lock().lacks_layer { "other" } else { "layer" };
+        let manifest = r#"[{"Config": "config", "Layers": ["layer"]}]"#;
+        for (name, text) in [("config", ""), (layer, ""), ("manifest.json", manifest)] {
+            let mut header = tar::Header::new_ustar();
+            header.set_size(text.len() as u64);
+            archive.append_data(&mut header, name, text.as_bytes()).unwrap();
+        }
+        ready(Ok(self.world.stream_data(archive.into_inner().unwrap(), ""))).boxed_local()
     }
 
     fn follow_log(&self, _: &str) -> Chunks {

@@ -70,6 +70,11 @@ pub(crate) struct State {
     pub(crate) configs: Vec<Value>,
     /// Whether a cleanup has deleted the services' image from all nodes.
     pub(crate) lacks_image: bool,
+    pub(crate) lacks_layer: bool,
+    /// The label of `db` with the paths that its dump replaces.
+    pub(crate) replaces: Option<&'static str>,
+    /// The host name of each lock, and whether it is exclusive.
+    pub(crate) locks: Vec<(String, bool)>,
     pub(crate) paused: BTreeMap<String, Instant>,
     pub(crate) resumed: Vec<(Timestamp, String)>,
     /// How often `counter` has written to both of its volumes.
@@ -93,7 +98,12 @@ impl State {
 
     pub(crate) fn add_snapshot(&mut self, tags: &[&str], content: Value) -> String {
         let id = format!("s{}", self.create_id());
-        self.snapshots.push(json!({"id": id, "paths": [], "tags": tags, "content": content}));
+        let names = content.as_object().into_iter().flatten().map(|(name, _)| name);
+        let paths = Vec::from_iter(names.map(|name| match name.contains('.') {
+            true => format!("/{name}"),
+            false => format!("/volumes/{name}"),
+        }));
+        self.snapshots.push(json!({"id": id, "paths": paths, "tags": tags, "content": content}));
         id
     }
 
@@ -119,9 +129,11 @@ impl State {
                 assert_ne!(content["db.dump"], "half", "{id} is cut after {:?}", self.fault);
                 saved.extend(content.as_object().unwrap().keys().map(String::as_str));
             }
-            let all = ["a", "db.dump", "image.tar", "swarm.tar.gz", "uploads", "z"];
+            let mut all =
+                BTreeSet::from(["a", "db.dump", "image.tar", "swarm.tar.gz", "uploads", "z"]);
+            all.extend((self.replaces != Some("/rows")).then_some("rows"));
             assert!(
-                !tags.contains(&"complete") || saved == all.into(),
+                !tags.contains(&"complete") || saved == all,
                 "{saved:?} after {:?}",
                 self.fault
             );
@@ -137,7 +149,8 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> Self {
-        Self { state: Arc::default(), begun: Arc::default() }
+        let state = State { replaces: Some(""), ..State::default() };
+        Self { state: Arc::new(state.into()), begun: Arc::default() }
     }
 
     pub(crate) fn to_engines(&self) -> Arc<dyn Engines> {

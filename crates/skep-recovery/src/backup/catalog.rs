@@ -16,6 +16,8 @@ use crate::pins::list_pins;
 pub(crate) struct Catalog {
     pub(crate) repository: Repository,
     selector: Selector,
+    /// Whether volumes come from dumps, even if a backup has their files.
+    uses_dumps: bool,
     listed: OnceCell<Vec<ListedBackup>>,
     indexes: Mutex<BTreeMap<String, Arc<Index>>>,
     backups: Mutex<BTreeMap<String, Arc<Backup>>>,
@@ -31,9 +33,16 @@ pub(crate) struct CatalogReader<'a> {
 }
 
 impl Catalog {
-    pub(crate) fn new(repository: Repository, selector: Selector) -> Self {
+    pub(crate) fn new(repository: Repository, selector: Selector, uses_dumps: bool) -> Self {
         let listed = OnceCell::new();
-        Self { repository, selector, listed, indexes: Mutex::default(), backups: Mutex::default() }
+        Self {
+            repository,
+            selector,
+            uses_dumps,
+            listed,
+            indexes: Mutex::default(),
+            backups: Mutex::default(),
+        }
     }
 }
 
@@ -69,7 +78,10 @@ impl<'a> CatalogReader<'a> {
     ) -> Result<Arc<Index>, ClusterError> {
         let mut indexes = self.catalog.indexes.lock().await;
         if !indexes.contains_key(&listed.id) {
-            let index = Index::read(&self.restic, listed, self.cancel).await?;
+            let mut index = Index::read(&self.restic, listed, self.cancel).await?;
+            if self.catalog.uses_dumps {
+                index.use_dumps();
+            }
             indexes.insert(listed.id.clone(), index.into());
         }
         Ok(indexes[&listed.id].clone())
@@ -83,9 +95,16 @@ impl<'a> CatalogReader<'a> {
         let mut backups = self.catalog.backups.lock().await;
         if !backups.contains_key(&listed.id) {
             let index = Box::new(Index::clone(&*self.read_index(listed).await?));
-            let (state, manifest) = index.read_swarm(&self.restic, self.cancel).await?;
-            let path = format!("{:.8}", listed.id).into();
-            let backup = Backup { path, storage: Storage::Repository(index), manifest, state };
+            let state = index.read_state(&self.restic, self.cancel).await?;
+            let manifest = index.to_manifest(&state)?;
+            let path = index.name().into();
+            let backup = Backup {
+                path,
+                storage: Storage::Repository(index),
+                manifest,
+                state,
+                allows_outgoing: false,
+            };
             backups.insert(listed.id.clone(), backup.into());
         }
         Ok(backups[&listed.id].clone())

@@ -12,7 +12,10 @@ use skep_access::{
 use skep_context::Context;
 use skep_data::volumes::{BUFFER, Data, DataKind, Depth, Inventory, SharedVolumes, is_anonymous};
 pub(crate) use skep_node::backup::CACHE_VOLUME;
-use skep_node::storage::{AnonymousRules, list_unsaved};
+use skep_node::{
+    backup::records::SavedDump,
+    storage::{AnonymousRules, list_unsaved},
+};
 use skep_service::api::Container;
 use tokio::{
     io::{AsyncReadExt as _, DuplexStream, duplex},
@@ -21,15 +24,15 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    dumps::DumpSource,
+    dump_source::DumpSource,
     file::{Entry, PIECE_BYTES, name_piece},
-    manifest::{OmittedData, SavedVolume, name_volume_directory},
+    manifest::{OmittedData, SavedVolume, name_dump_directory, name_volume_directory},
 };
 
 /// The data of a backup.
 #[derive(Default)]
 pub(super) struct Contents {
-    pub(super) dumps: Vec<DumpSource>,
+    dumps: Vec<DumpSource>,
     /// In the order of the file.
     pub(super) volumes: Vec<SavedVolume>,
     pub(super) omitted: Vec<OmittedData>,
@@ -49,11 +52,17 @@ impl Contents {
             let containers = node.engine.get_json("/containers/json", &[("all", "1")], cancel);
             nodes.push((node.name.clone(), containers.await?));
         }
-        let dumps = DumpSource::list(&inventory, &nodes);
+        let mut dumps = DumpSource::list(access, &inventory, &nodes, cancel).await?;
         for volume in &mut volumes {
-            volume.dumped = dumps
-                .iter()
-                .any(|one| one.dump.node == volume.node && one.volumes.contains(&volume.name));
+            volume.dumped = dumps.iter().any(|one| {
+                one.node == volume.node
+                    && one.volumes.are_replaced
+                    && one.volumes.names.contains(&volume.name)
+            });
+        }
+        for dump in &mut dumps {
+            let is_saved = |name: &String| volumes.iter().any(|one| one.name == *name);
+            dump.volumes.names.retain(is_saved);
         }
         // A new task gets an empty anonymous volume anyway.
         volumes.retain(|volume| !volume.dumped || volume.anonymous.is_none());
@@ -82,6 +91,14 @@ impl Contents {
         Ok(Self { dumps, volumes, omitted, groups })
     }
 
+    pub(super) fn describe_dumps(&self) -> Vec<SavedDump> {
+        let describe = |source: &DumpSource| {
+            let copied = self.volumes.iter().filter(|one| one.node == source.node && !one.dumped);
+            source.describe(&copied.map(|one| one.name.clone()).collect())
+        };
+        self.dumps.iter().map(describe).collect()
+    }
+
     /// Sends the dumps first, so that nothing pauses if one fails. Returns the containers that have paused.
     pub(super) async fn send(
         &self,
@@ -92,12 +109,12 @@ impl Contents {
     ) -> Result<Vec<(NodeEngine, String)>, ClusterError> {
         for source in &self.dumps {
             let (output, input) = duplex(BUFFER);
-            let cut = send_pieces(input, source.dump.name_directory(), sender);
+            let cut = send_pieces(input, name_dump_directory(&source.service), sender);
             let (written, size) = tokio::join!(source.write_to(access, output, context), cut);
             written?;
             if size == 0 {
                 return Err(ClusterError::refusal(
-                    format!("the dump of {} is empty", source.dump.service),
+                    format!("the dump of {} is empty", source.service),
                     "let its dump command write to standard output",
                 ));
             }

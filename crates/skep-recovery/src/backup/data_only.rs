@@ -11,30 +11,36 @@ use std::{
 };
 
 use skep_access::{
-    Cluster, ClusterError, connect::nodes::SwarmAccess, error::RecoveryError, store::marks,
+    Cluster, ClusterError,
+    connect::nodes::SwarmAccess,
+    error::RecoveryError,
+    store::marks::{self, RestoreScope, Restoring},
 };
 use skep_context::Context;
-use skep_data::volumes::label_node;
+use skep_data::volumes::{VolumeFiles, label_node};
 use skep_deploy::{
     backups::{VolumeRecord, allow_take_over},
     deployment::{Deployment, list_services},
 };
+use skep_lifecycle::{machines::clone_secrets::hold_copy, network::isolation::set_isolation};
 use skep_service::{
     api::{Node, Service},
     pins::{HERE, MOVING, VolumeGroup, format_pin, group_volumes, uses_volume},
     routes::is_entrance_volume,
 };
-use tokio::io::sink;
+use tokio_util::sync::CancellationToken;
 
 use super::{
-    Backup, Storage,
-    dumps::{DumpWriter, load_dump},
+    Backup, ISOLATION, Storage,
+    dumps::{DumpLoad, DumpStore, fill_all},
     index::Index,
     manifest::{describe_objects, list_objects},
-    schedules::hold_copy,
     with_services_timeout,
 };
-use crate::pins::pin_services;
+use crate::{
+    pins::pin_services,
+    restore_mark::{self, is_held},
+};
 
 /// The plan for the volumes of one backup.
 #[derive(Debug)]
@@ -44,6 +50,9 @@ pub struct DataRestoration {
     parts: Vec<PlacedVolume>,
     findings: Vec<(String, &'static str)>,
     takes_over: bool,
+    /// Whether the swarm has services that a failure must return to their data.
+    replaces_services: bool,
+    is_isolated: bool,
 }
 
 #[derive(Debug)]
@@ -74,8 +83,8 @@ impl DataRestoration {
         let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
         let mut objects = list_objects(&access.manager, context.cancel).await?;
         objects.retain(|_, object| object.kind == "service");
-        let pending = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
-        if !force && !objects.is_empty() && pending.is_none_or(|one| one.backup != backup.path) {
+        let is_unfinished = is_unfinished(cluster, backup, &access)?;
+        if !force && !objects.is_empty() && !is_unfinished {
             let cluster = cluster.record().name.clone();
             let content = describe_objects(&objects);
             return Err(RecoveryError::SwarmRuns { cluster, content }.into());
@@ -86,6 +95,8 @@ impl DataRestoration {
             parts: Vec::new(),
             findings: Vec::new(),
             takes_over,
+            is_isolated: backup.is_isolated_in(cluster),
+            replaces_services: !objects.is_empty() && !is_unfinished,
         };
         let services = Vec::from_iter(stacks.iter().flat_map(|one| list_services(&one.project)));
         let mut nodes = access.nodes.clone();
@@ -167,8 +178,8 @@ impl DataRestoration {
             self.findings
                 .push((format!("! leave out volume {}:{}", saved.node, saved.name), reason));
         }
-        for dump in &self.backup.manifest.dumps {
-            if self.index.volumes.iter().all(|one| one.dump_of.as_ref() != Some(&dump.service)) {
+        for dump in self.backup.manifest.list_loaded_dumps() {
+            if dump.volumes.is_empty() {
                 let text = format!("! leave out the dump of {}", dump.service);
                 self.findings.push((text, "it belongs to no named volume"));
             }
@@ -190,8 +201,13 @@ impl DataRestoration {
                 "unless you add --take-over",
             ),
         });
+        steps.extend(self.is_isolated.then(|| (format!("! {}", ISOLATION.0), ISOLATION.1)));
         steps.extend(self.parts.iter().map(|PlacedVolume { saved, node, loader, .. }| {
-            let source = if loader.is_some() { " from its dump" } else { "" };
+            let source = match (loader, self.index.find_dump(saved)) {
+                (Some(_), _) => " from its dump",
+                (None, Some(_)) => " from its files",
+                (None, None) => "",
+            };
             (
                 format!("~ restore volume {node}:{}{source}", saved.name),
                 "present data stays under another name",
@@ -209,10 +225,9 @@ impl DataRestoration {
         &self,
         access: &SwarmAccess,
         value: &str,
-        is_meant: impl Fn(&PlacedVolume) -> bool,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        for part in self.parts.iter().filter(|one| one.is_pinned && is_meant(one)) {
+        for part in self.parts.iter().filter(|one| one.is_pinned) {
             let node = &access.find_node(&part.node)?.id;
             let volumes = &[part.saved.name.clone()].into();
             label_node(&access.manager, node, volumes, Some(value), context.cancel).await?;
@@ -232,23 +247,73 @@ impl DataRestoration {
         let context = with_services_timeout(context);
         let cancel = context.cancel;
         let access = &SwarmAccess::of_cluster(cluster, cancel).await?;
+        let unfinished = restore_mark::load(cluster)?;
+        let has_replaced = is_unfinished(cluster, &self.backup, access)?;
+        let backup = self.backup.path.clone();
+        let mark =
+            Restoring { backup, scope: RestoreScope::Data, has_replaced, ..Restoring::default() };
+        let volumes = self.parts.iter().map(|one| (&*one.node, &*one.saved.name)).collect();
+        Box::pin(restore_mark::begin(cluster, mark, volumes, Some(&access.nodes), cancel)).await?;
+        let staged = Box::pin(self.stage_volumes(cluster, context)).await;
+        // On new hosts, the mark keeps a deployment from starting without the data.
+        if staged.is_err() && self.replaces_services {
+            restore_mark::store(cluster, unfinished).await?;
+        }
+        let staged = staged?;
+        let isolated = self.is_isolated.then_some(&*self.backup.manifest.swarm);
+        Box::pin(set_isolation(cluster, isolated, context)).await?;
+        restore_mark::update(cluster, |mark| mark.has_replaced = true).await?;
+        let replaced = Box::pin(self.replace_volumes(access, staged, context)).await;
+        Box::pin(self.go_back_on_error(cluster, replaced, context)).await
+    }
+
+    /// Returns to the earlier data of a swarm that had services. In a new swarm, the restore stays unfinished.
+    async fn go_back_on_error<T>(
+        &self,
+        cluster: &Cluster,
+        result: Result<T, ClusterError>,
+        context: Context<'_>,
+    ) -> Result<T, ClusterError> {
+        if result.is_err() && self.replaces_services {
+            let lasting = &CancellationToken::new();
+            if let Err(error) =
+                Box::pin(restore_mark::abandon(cluster, context.ended_by(lasting))).await
+            {
+                context.events.warn("", format!("cannot return to the earlier data: {error}"));
+            }
+        }
+        result
+    }
+
+    async fn stage_volumes(
+        &self,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<Vec<VolumeFiles>, ClusterError> {
         let mut staged = Vec::new();
         for PlacedVolume { saved, node, .. } in &self.parts {
             if let Some(service) = &saved.dump_of {
-                // A dump that is unreadable must not cost the present data.
-                self.index.write_dump(service, cluster, sink(), context).await?;
+                self.index.check_dump(service, cluster, context).await?;
             }
             staged.push(
                 self.index.stage_volume(saved, cluster, cluster.machine(node)?, context).await?,
             );
         }
-        let pending = marks::PendingDumps { backup: self.backup.path.clone() };
-        marks::pending_dumps(cluster.home(), &cluster.record().name).set(pending)?;
+        Ok(staged)
+    }
+
+    async fn replace_volumes(
+        &self,
+        access: &SwarmAccess,
+        staged: Vec<VolumeFiles>,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let cancel = context.cancel;
         if self.index.is_for_copy {
-            hold_copy(access, cancel).await?;
+            hold_copy(&access.manager, cancel).await?;
         }
         access.services().remove_stand_ins(cancel).await?;
-        self.set_pins(access, MOVING, |_| true, context).await?;
+        self.set_pins(access, MOVING, context).await?;
         let pinned = self.parts.iter().filter(|one| one.is_pinned).map(|one| &one.saved.name);
         pin_services(access, &Vec::from_iter(pinned), cancel).await?;
         for (PlacedVolume { saved, node, .. }, files) in self.parts.iter().zip(staged) {
@@ -273,24 +338,52 @@ impl DataRestoration {
     ) -> Result<(), ClusterError> {
         let context = with_services_timeout(context);
         let access = &SwarmAccess::of_cluster(cluster, context.cancel).await?;
-        // The service of a dump may have other volumes, too.
-        self.set_pins(access, HERE, |part| part.loader.is_none(), context).await?;
-        let mut dumps = BTreeMap::<_, BTreeSet<_>>::new();
+        let mut loads = BTreeMap::new();
         for PlacedVolume { saved, node, loader, .. } in &self.parts {
-            if let Some(services) = loader.as_ref().zip(saved.dump_of.as_ref()) {
-                dumps.entry((services, node)).or_default().insert(saved.name.clone());
-            }
+            let Some((service, dump)) = loader.as_ref().zip(self.index.find_dump(saved)) else {
+                continue;
+            };
+            let store = DumpStore::Repository(&self.index);
+            loads.insert(
+                service,
+                DumpLoad {
+                    cluster,
+                    access,
+                    store,
+                    dump,
+                    service,
+                    machine: node,
+                    correction: None,
+                    requested: None,
+                },
+            );
         }
-        for (((loader, writer), node), volumes) in &dumps {
-            let write: DumpWriter<'_> =
-                &|output| Box::pin(self.index.write_dump(writer, cluster, output, context));
-            Box::pin(load_dump(access, loader, node, volumes, write, context)).await?;
-        }
+        let loads = Vec::from_iter(loads.into_values());
+        let fillings = Box::pin(fill_all(&loads, context)).await;
+        let fillings = Box::pin(self.go_back_on_error(cluster, fillings, context)).await?;
         if self.takes_over {
             allow_take_over(&access.services(), context.cancel).await?;
         }
-        Ok(marks::pending_dumps(cluster.home(), &cluster.record().name).clear()?)
+        self.set_pins(access, HERE, context).await?;
+        restore_mark::store(cluster, None).await?;
+        for (load, filling) in loads.iter().zip(&fillings) {
+            Box::pin(load.start(filling, context)).await?;
+        }
+        Ok(())
     }
+}
+
+/// Returns whether an interrupted run has replaced data by that of `backup`, and has not started its services.
+fn is_unfinished(
+    cluster: &Cluster,
+    backup: &Backup,
+    access: &SwarmAccess,
+) -> Result<bool, ClusterError> {
+    let mark = restore_mark::load(cluster)?;
+    let mark = mark.filter(|mark| mark.scope == RestoreScope::Data && mark.has_replaced);
+    let is_waiting = backup.manifest.volumes.iter().any(|one| is_held(&access.nodes, &one.name));
+    let first_form = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
+    Ok(is_waiting && mark.or(first_form).is_some_and(|mark| mark.backup == backup.path))
 }
 
 /// What the user allows a restoration of data.

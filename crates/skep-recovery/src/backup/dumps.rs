@@ -1,250 +1,337 @@
-//! The dumps that services write instead of having their volumes copied.
+//! Loads the dump of a service. All kinds of restore use these steps.
+//!
+//! ```text
+//! fill:  hold the pins ──► empty the volumes ──► a stand-in loads the dump ──► unchanged volumes get files
+//! start: release the pins ──► the service's own task loads a dump that has filled no volume
+//! ```
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::future::BoxFuture;
-use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
-use skep_data::volumes::{BUFFER, Inventory, VolumeFiles, VolumePlace, label_node};
-use skep_guest::Command;
+use skep_data::volumes::{BUFFER, VolumeFiles, label_node};
+use skep_guest::GuestError;
 use skep_model::Events;
+use skep_node::backup::{dumps::DumpCommands, records::SavedDump};
 use skep_service::{
-    api::{Container, Id, RestartCondition, Service, Task, TaskState},
-    pins::{HERE, MOVING, format_pin, is_pinned, list_local_volumes},
-    stack::{DUMP_LABEL, RESTORE_LABEL},
+    api::{Id, Service, Task, TaskState},
+    pins::{HERE, MOVING, group_volumes, list_sources},
 };
-use tokio::io::{AsyncWrite, DuplexStream, duplex, empty, sink};
+use tokio::io::{DuplexStream, duplex, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::manifest::SavedDump;
+use super::{
+    dump_source::{TaskCommand, find_container},
+    index::{EMPTY_ARCHIVE, Index},
+    saved_file::SavedFile,
+};
+use crate::{
+    pins::pin_services,
+    restore_mark::{self, is_held},
+};
 
-/// A tar archive without entries, for a volume that a dump fills.
-pub(super) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
-
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(48 * 60 * 60);
-
-/// Runs the command in the label `$2` of the container `$1`. The node reads the label, because sudo logs its arguments,
-/// and the command may contain a password.
-const RUN_LABEL: &str = r#"
-command=$(docker container inspect --format "{{index .Config.Labels \"$2\"}}" "$1")
-[ -n "$command" ] || { echo "the task has no label $2" >&2; exit 1; }
-export SKEP_COMMAND="$command"
-docker exec --interactive --env SKEP_COMMAND "$1" sh -c 'eval "$SKEP_COMMAND"'
-"#;
-
-/// A task that writes the dump of its service.
-pub(super) struct DumpSource {
-    pub(super) dump: SavedDump,
-    container: String,
-    /// The volumes of its node that the dump replaces.
-    pub(super) volumes: BTreeSet<String>,
+/// Where a dump and the files of its volumes are.
+#[derive(Clone, Copy)]
+pub(crate) enum DumpStore<'a> {
+    File(&'a SavedFile),
+    Repository(&'a Index),
 }
 
-impl DumpSource {
-    /// Returns the first running task of each service that has both commands. `nodes` are names with their containers.
-    pub(super) fn list(inventory: &Inventory, nodes: &[(String, Vec<Container>)]) -> Vec<Self> {
-        let of_service = |service: &Service| {
-            let own = inventory.tasks.iter().filter(|task| task.service_id == service.id);
-            let (_, id) = own.filter_map(|task| Some((task.slot, find_container(task)?))).min()?;
-            let (node, all, container) = nodes
-                .iter()
-                .find_map(|(node, all)| Some((node, all, all.iter().find(|one| one.id == id)?)))?;
-            let has_label =
-                |label| container.labels.get(label).is_some_and(|text| !text.is_empty());
-            if container.state != "running" || !has_label(DUMP_LABEL) || !has_label(RESTORE_LABEL) {
-                return None;
-            }
-            let mut volumes = BTreeSet::from_iter(list_written(container).cloned());
-            for other in
-                all.iter().filter(|one| one.is_live() && one.service() != container.service())
-            {
-                volumes.retain(|name| list_written(other).all(|written| written != name));
-            }
-            for other in inventory.services.iter().filter(|one| one.id != service.id) {
-                volumes.retain(|name| !may_write(other, name));
-            }
-            let dump = SavedDump { service: service.spec.name.clone(), node: node.clone() };
-            Some(Self { dump, container: id.into(), volumes })
-        };
-        // After a restoration, the task of another service may end before it has loaded a dump.
-        let restarts = |Service { spec, .. }: &&Service| {
-            !spec.mode.is_job()
-                && spec.task_template.restart_policy.condition != RestartCondition::None
-        };
-        inventory.services.iter().filter(restarts).filter_map(of_service).collect()
-    }
-
-    /// Runs the dump command.
-    pub(super) async fn write_to(
-        &self,
-        access: &SwarmAccess,
-        output: impl AsyncWrite + Unpin + Send,
-        Context { events, cancel, .. }: Context<'_>,
-    ) -> Result<(), ClusterError> {
-        let SavedDump { service, node } = &self.dump;
-        let command = build_command(format!("dumping {service}"), &self.container, DUMP_LABEL);
-        let guest = access.log_in(access.find_node(node)?, cancel).await?;
-        let step = events.step(node, command.what());
-        let written = Box::pin(guest.run_piped(&command, empty(), output, cancel)).await;
-        step.end_with(written.map_err(ClusterError::from))
-    }
+/// A dump, and the service that loads it.
+pub(crate) struct DumpLoad<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) access: &'a SwarmAccess,
+    pub(crate) store: DumpStore<'a>,
+    /// If it is only an addition, its volumes get their files.
+    pub(crate) dump: &'a SavedDump,
+    /// The service that has written the dump may have another name now.
+    pub(crate) service: &'a str,
+    pub(crate) machine: &'a str,
+    /// The commands of the service in a swarm that the restore has replaced.
+    pub(crate) correction: Option<&'a DumpCommands>,
+    /// If the user has named volumes, the others keep their present data unless the dump fills them.
+    pub(crate) requested: Option<&'a BTreeSet<String>>,
 }
 
-fn list_written(container: &Container) -> impl Iterator<Item = &String> {
-    container.mounts.iter().filter(|one| one.is_writable).filter_map(|one| one.name.as_ref())
+/// The result of [`DumpLoad::fill`].
+#[derive(Debug, Default)]
+pub(crate) struct Filling {
+    /// The volumes whose pins keep the service stopped.
+    held: BTreeSet<String>,
+    /// The volumes for which the backup has no data.
+    pub(crate) lacking: BTreeSet<String>,
+    /// Whether the service must still load the dump in its own task.
+    pub(crate) needs_task: bool,
 }
 
-fn may_write(service: &Service, volume: &str) -> bool {
-    let mut mounts = service.spec.task_template.container_spec.mounts();
-    mounts.any(|mount| mount.source == volume && mount.is_writable)
-}
+/// A volume that a dump may fill, with its fingerprint before that.
+type Watched = BTreeMap<String, (VolumeFiles, String)>;
 
-/// Returns the container of a task that runs and should run. Such a task has passed its health check.
-pub(super) fn find_container(task: &Task) -> Option<&str> {
-    let runs = task.status.state == TaskState::Running && task.desired_state == TaskState::Running;
-    Some(&task.status.container_status.as_ref().filter(|_| runs)?.container_id)
-}
-
-fn build_command(what: String, container: &str, label: &str) -> Command {
-    Command::script(what, RUN_LABEL)
-        .args([container, label])
-        .as_root()
-        .exact_deadline(COMMAND_TIMEOUT)
-}
-
-/// Writes a dump, and ends with an error if the dump is incomplete.
-pub(crate) type DumpWriter<'a> =
-    &'a (dyn Fn(DuplexStream) -> BoxFuture<'a, Result<(), ClusterError>> + Sync);
-
-/// Loads the dump of a service, whose emptied `volumes` are on `machine`, and then gives them their pins.
-///
-/// While the pins say [`MOVING`], the service has no task. A [stand-in](skep_service::stand_in) then loads the dump, so that
-/// no client finds the database empty. After a failure, the pins stay as they are.
-pub(crate) async fn load_dump(
-    access: &SwarmAccess,
-    service: &str,
-    machine: &str,
-    volumes: &BTreeSet<String>,
-    write: DumpWriter<'_>,
+/// Fills the volumes of several dumps, before any of their services starts.
+pub(super) async fn fill_all(
+    loads: &[DumpLoad<'_>],
     context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let cancel = context.cancel;
-    let client = access.services();
-    let service = client.service(service, cancel).await?;
-    let node = access.find_node(machine)?;
-    let nodes = client.nodes(cancel).await?;
-    let labels = nodes.iter().filter(|one| one.id == node.id).flat_map(|one| &one.labels);
-    let waiting =
-        BTreeSet::from_iter(labels.filter(|label| label.1 == MOVING).map(|label| label.0));
-    let mut held = volumes & &list_local_volumes(&service.spec);
-    held.retain(|volume| waiting.contains(&format_pin(volume)));
-    let mut is_loaded = false;
-    if held.iter().any(|volume| is_pinned(&service.spec, volume)) {
-        let stand_in = client.create_stand_in(&service.id, &node.id, cancel).await?;
-        let loaded =
-            pipe_dump(access, &stand_in, &service.spec.name, machine, write, context).await;
-        let tasks =
-            client.tasks(&[("service", stand_in.as_str())], &CancellationToken::new()).await?;
-        client.remove(&stand_in, &CancellationToken::new()).await?;
+) -> Result<Vec<Filling>, ClusterError> {
+    let mut fillings = Vec::new();
+    for load in loads {
+        fillings.push(Box::pin(load.fill(context)).await?);
+    }
+    Ok(fillings)
+}
+
+impl DumpLoad<'_> {
+    /// Gives the volumes their data, while the service has no task. A [stand-in](skep_service::stand_in) loads the dump, so
+    /// that no client finds the database empty. The pins say [`MOVING`] afterwards, also after a failure.
+    pub(crate) async fn fill(&self, context: Context<'_>) -> Result<Filling, ClusterError> {
+        let cancel = context.cancel;
+        let client = self.access.services();
+        let service = client.service(self.service, cancel).await?;
+        let groups = group_volumes(std::slice::from_ref(&service), &BTreeSet::new());
+        let held = groups.first().map(|one| &one.volumes & &self.dump.volumes).unwrap_or_default();
+        let mut filling =
+            Filling { held, needs_task: !self.dump.is_addition, ..Filling::default() };
+        if filling.held.is_empty() {
+            return Ok(filling);
+        }
+        self.set_pins(&filling.held, MOVING).await?;
+        pin_services(self.access, &Vec::from_iter(&filling.held), cancel).await?;
+        client.remove_stand_ins(cancel).await?;
+        let mut volumes = Box::pin(self.open_volumes(&filling.held, context)).await?;
+        if filling.needs_task {
+            Box::pin(self.load_into(&service, &mut volumes, context)).await?;
+        }
+        for (name, (files, before)) in &volumes {
+            if !self.dump.is_addition && files.take_fingerprint(cancel).await? != *before {
+                filling.needs_task = false;
+            } else if !Box::pin(self.refill(name, files, context)).await? {
+                filling.lacking.insert(name.clone());
+            }
+        }
+        Ok(filling)
+    }
+
+    /// Lets the service start. A database that keeps its data elsewhere, as in memory, then loads the dump.
+    pub(crate) async fn start(
+        &self,
+        filling: &Filling,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        self.set_pins(&filling.held, HERE).await?;
+        if filling.needs_task {
+            let service = self.access.services().service(self.service, context.cancel).await?;
+            Box::pin(self.pipe_dump(&service, &service.id, &mut Watched::new(), context)).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_pins(&self, volumes: &BTreeSet<String>, value: &str) -> Result<(), ClusterError> {
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        let node = &self.access.find_node(self.machine)?.id;
+        label_node(&self.access.manager, node, volumes, Some(value), &CancellationToken::new())
+            .await
+    }
+
+    /// Waits until the service has stopped, and empties what a task or an interrupted run has written.
+    async fn open_volumes(
+        &self,
+        names: &BTreeSet<String>,
+        context: Context<'_>,
+    ) -> Result<Watched, ClusterError> {
+        let cancel = context.cancel;
+        // A global service may keep reading the volumes.
+        let all = self.access.services().list(cancel).await?.into_iter();
+        let global = Vec::from_iter(all.filter(|one| one.spec.mode.is_global()).map(|one| one.id));
+        let machine = self.cluster.machine(self.machine)?;
+        let mut volumes = Watched::new();
+        for name in names {
+            let files = VolumeFiles::of_machine(self.cluster, machine, name, cancel).await?;
+            let files = files.shared_with(&global);
+            files.await_unused(context).await?;
+            if files.has_files(cancel).await? {
+                files.stage(EMPTY_ARCHIVE, "", cancel).await?;
+                files.commit(&serde_json::Value::Null, context).await?;
+            }
+            volumes.insert(name.clone(), (files, String::new()));
+        }
+        Ok(volumes)
+    }
+
+    /// Loads the dump into the empty `volumes`, and waits until the database has closed its files.
+    async fn load_into(
+        &self,
+        service: &Service,
+        volumes: &mut Watched,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let lasting = &CancellationToken::new();
+        let client = self.access.services();
+        let node = &self.access.find_node(self.machine)?.id;
+        let stand_in = client.create_stand_in(&service.id, node, context.cancel).await?;
+        let mut loaded = self.pipe_dump(service, &stand_in, volumes, context).await;
+        let tasks = client.tasks(&[("service", stand_in.as_str())], lasting).await?;
+        client.remove(&stand_in, lasting).await?;
         // Only the service itself has the login for the registry of a private image.
         let is_rejected = |task: &Task| task.status.state == TaskState::Rejected;
-        if tasks.iter().any(|task| find_container(task).is_some()) || !tasks.iter().any(is_rejected)
+        if tasks.iter().any(is_rejected) && tasks.iter().all(|task| find_container(task).is_none())
         {
-            if loaded.is_err() && !cancel.is_cancelled() {
-                context.events.warn(machine, describe_hold(&service.spec.name, &held));
-            }
-            loaded?;
+            let nodes = client.nodes(context.cancel).await?;
+            let mut held = list_sources(&service.spec);
+            held.retain(|volume| is_held(&nodes, volume));
+            self.set_pins(&held, HERE).await?;
+            loaded = self.pipe_dump(service, &service.id, volumes, context).await;
+            self.set_pins(&held, MOVING).await?;
         }
-        let step = context.events.step(machine, "waiting for the database to stop");
-        is_loaded = step.end_with(has_closed_files(access, machine, &held, context).await)?;
-    }
-    if !held.is_empty() {
-        label_node(&access.manager, &node.id, &held, Some(HERE), cancel).await?;
-    }
-    // A database that keeps its data elsewhere, as in memory, can only load the dump in its own task.
-    if !is_loaded {
-        pipe_dump(access, &service.id, &service.spec.name, machine, write, context).await?;
-    }
-    Ok(())
-}
-
-fn describe_hold(service: &str, volumes: &BTreeSet<String>) -> String {
-    let labels = Vec::from_iter(volumes.iter().map(|name| format!("{}={HERE}", format_pin(name))));
-    format!(
-        "{service} waits for its dump, which the command in its container label {RESTORE_LABEL} loads; the node label {} \
-         would start it without all its data",
-        labels.join(", ")
-    )
-}
-
-/// Waits until no container uses the volumes, and returns whether any of them has files.
-async fn has_closed_files(
-    access: &SwarmAccess,
-    machine: &str,
-    volumes: &BTreeSet<String>,
-    context: Context<'_>,
-) -> Result<bool, ClusterError> {
-    let mut has_files = false;
-    // A global service may keep reading the volumes.
-    let others = access.services().list(context.cancel).await?;
-    let others = Vec::from_iter(others.into_iter().map(|one| one.id));
-    for name in volumes {
-        let place = VolumePlace { node: machine.into(), name: name.clone() };
-        let files = VolumeFiles::open(access, &place, context.cancel).await?.shared_with(&others);
-        files.await_unused(context).await?;
-        has_files |= files.has_files(context.cancel).await?;
-    }
-    Ok(has_files)
-}
-
-/// Waits until the service `id` is healthy, and pipes a dump into the restore command of a task, preferably on `machine`.
-/// Messages call the service `name`.
-async fn pipe_dump(
-    access: &SwarmAccess,
-    id: &Id,
-    name: &str,
-    machine: &str,
-    write: DumpWriter<'_>,
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    let cancel = context.cancel;
-    let client = access.services();
-    let silent = Events::none();
-    let step = context.events.step(machine, format!("starting {name} for its dump"));
-    let quiet = Context { events: &silent, ..context };
-    let started = async {
-        let mut broken = Box::pin(client.converge_all(std::slice::from_ref(id), quiet)).await?;
-        let tasks = client.tasks(&[("service", id.as_str())], cancel).await?;
-        let running = tasks.iter().filter_map(|task| {
-            let node = access.find_node(task.node_id.as_str()).ok()?;
-            Some((node, task.slot, find_container(task)?.to_owned()))
-        });
-        broken.iter_mut().for_each(|short| short.service = name.into());
-        running.min_by_key(|(node, slot, _)| (node.name != machine, *slot)).ok_or_else(|| {
-            match broken.is_empty() {
-                true => ClusterError::request(format!("{name} has no task that can load its dump")),
-                false => ClusterError::SeveralNotConverged(broken),
+        loaded?;
+        let stop = async {
+            for (files, _) in volumes.values() {
+                files.await_unused(context).await?;
             }
-        })
-    };
-    let (node, _, container) = step.end_with(started.await)?;
-    let command = build_command(format!("loading the dump of {name}"), &container, RESTORE_LABEL);
-    let guest = access.log_in(node, cancel).await?;
-    let step = context.events.step(&node.name, command.what());
-    let (output, input) = duplex(BUFFER);
-    let load = async { Ok(Box::pin(guest.run_piped(&command, input, sink(), cancel)).await?) };
-    step.end_with(tokio::try_join!(write(output), load).map(drop))
-}
+            Ok(())
+        };
+        context.events.step(self.machine, "waiting for the database to stop").end_with(stop.await)
+    }
 
-/// Refuses a cluster whose last restoration has left services without their data.
-pub(crate) fn check_dumps_loaded(cluster: &Cluster) -> Result<(), ClusterError> {
-    let mark = marks::pending_dumps(cluster.home(), &cluster.record().name);
-    let Some(pending) = mark.get()? else { return Ok(()) };
-    Err(ClusterError::refusal(
-        format!("the restoration of {} has not loaded all dumps", pending.backup.display()),
-        format!(
-            "restore that backup again; if you have loaded the dumps yourself, delete {}",
-            mark.path().display()
-        ),
-    ))
+    /// Gives a volume that the dump has not filled the backup's files, or else its earlier ones, or else those of an older
+    /// backup. Returns whether it has got the files of this backup.
+    async fn refill(
+        &self,
+        name: &str,
+        files: &VolumeFiles,
+        context: Context<'_>,
+    ) -> Result<bool, ClusterError> {
+        let Self { cluster, dump, machine, service, .. } = *self;
+        let record = cluster.machine(machine)?;
+        let warn = |result: &str| {
+            let text = format!("the dump of {service} has not filled volume {name}, {result}");
+            context.events.warn(machine, text);
+        };
+        let marked = restore_mark::load(cluster)?.map_or(Vec::new(), |mark| mark.volumes);
+        let earlier = marked
+            .iter()
+            .find(|one| one.machine == record.name && one.name == name && one.has_files);
+        let is_spared = earlier.is_some() && self.requested.is_some_and(|all| !all.contains(name));
+        let is_staged = match self.store {
+            _ if is_spared => false,
+            DumpStore::File(file) => {
+                file.stage_volume(&dump.node, name, files, context.cancel).await?
+            }
+            DumpStore::Repository(index) => {
+                index.stage_files((&dump.node, name), cluster, record, files, context).await?
+            }
+        };
+        if is_staged {
+            files.commit(&serde_json::Value::Null, context).await?;
+            if !dump.is_addition {
+                warn("which gets the backup's files");
+            }
+        } else if let Some(earlier) = earlier {
+            files.undo_commit(&earlier.existing, context).await?;
+            warn("which keeps its present data");
+        } else if let DumpStore::Repository(index) = self.store
+            && let Some(older) =
+                index.find_older_files((&dump.node, name), cluster, context).await?
+        {
+            older.stage_files((&dump.node, name), cluster, record, files, context).await?;
+            files.commit(&serde_json::Value::Null, context).await?;
+            warn(&format!("which gets the files of backup {}", older.describe()));
+        } else {
+            warn("and no backup has its files");
+        }
+        Ok(is_staged)
+    }
+
+    async fn write_dump(
+        &self,
+        output: DuplexStream,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let service = &self.dump.service;
+        match self.store {
+            DumpStore::File(file) => file.write_dump(service, output).await,
+            DumpStore::Repository(index) => {
+                Box::pin(index.write_dump(service, self.cluster, output, context)).await
+            }
+        }
+    }
+
+    async fn choose_command(
+        &self,
+        service: &Service,
+        context: Context<'_>,
+    ) -> Result<String, ClusterError> {
+        let present = DumpCommands::read(&service.spec);
+        let saved = match self.store {
+            DumpStore::Repository(index) => Some(
+                Box::pin(index.read_commands(&self.dump.service, self.cluster, context)).await?,
+            ),
+            // The swarm has restarted from this file, so its service has the commands of that time.
+            DumpStore::File(_) => self.dump.commands.clone().or(present.clone()),
+        };
+        let missing = || ClusterError::request(format!("{} has no restore command", self.service));
+        Ok(saved.ok_or_else(missing)?.choose_restore(self.correction.or(present.as_ref())).into())
+    }
+
+    /// Waits until the service `id` is healthy, notes the fingerprints of the `watched` volumes, and pipes the dump into the
+    /// restore command of a task, preferably on the machine.
+    async fn pipe_dump(
+        &self,
+        service: &Service,
+        id: &Id,
+        watched: &mut Watched,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let Self { access, machine, service: name, .. } = *self;
+        let cancel = context.cancel;
+        let text = &self.choose_command(service, context).await?;
+        let client = access.services();
+        let silent = Events::none();
+        let step = context.events.step(machine, format!("starting {name} for its dump"));
+        let quiet = Context { events: &silent, ..context };
+        let started = async {
+            let mut broken = Box::pin(client.converge_all(std::slice::from_ref(id), quiet)).await?;
+            let tasks = client.tasks(&[("service", id.as_str())], cancel).await?;
+            let running = tasks.iter().filter_map(|task| {
+                let node = access.find_node(task.node_id.as_str()).ok()?;
+                Some((node, task.slot, find_container(task)?.to_owned()))
+            });
+            broken.iter_mut().for_each(|short| short.service = name.into());
+            running.min_by_key(|(node, slot, _)| (node.name != machine, *slot)).ok_or_else(|| {
+                match broken.is_empty() {
+                    true => {
+                        ClusterError::request(format!("{name} has no task that can load its dump"))
+                    }
+                    false => ClusterError::SeveralNotConverged(broken),
+                }
+            })
+        };
+        let (node, _, container) = &step.end_with(started.await)?;
+        for (files, fingerprint) in watched.values_mut() {
+            *fingerprint = files.take_fingerprint(cancel).await?;
+        }
+        let command = TaskCommand { what: format!("loading the dump of {name}"), container, text };
+        let guest = access.log_in(node, cancel).await?;
+        let step = context.events.step(&node.name, &command.what);
+        let (output, input) = duplex(BUFFER);
+        let load = async {
+            command.run(&guest, input, sink(), cancel).await.map_err(|error| match error {
+                GuestError::Failed { .. } => ClusterError::RestoreCommand {
+                    service: name.into(),
+                    has_files: self.has_files(),
+                    cause: error.into(),
+                },
+                error => error.into(),
+            })
+        };
+        step.end_with(tokio::try_join!(load, self.write_dump(output, context)).map(drop))
+    }
+
+    fn has_files(&self) -> bool {
+        let service = &self.dump.service;
+        match self.store {
+            DumpStore::File(file) => file.has_files_of(service),
+            DumpStore::Repository(index) => index.has_files_of(service),
+        }
+    }
 }

@@ -1,6 +1,9 @@
 //! The contents of an off-site backup, and the snapshots that have them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, UNIX_EPOCH},
+};
 
 use futures_util::future::try_join_all;
 use secrecy::SecretString;
@@ -14,32 +17,45 @@ use skep_deploy::backups::{
     ImageRecord, ListedBackup, Record, Repository, Restic, VolumeRecord, parse_records,
 };
 use skep_model::MachineName;
+use skep_node::backup::{
+    dumps::DumpCommands,
+    records::{FORMAT, SavedDump},
+};
 use skep_service::{pins::format_pin, routes::is_entrance_volume};
 use tokio::io::{AsyncWrite, sink};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    dumps::EMPTY_ARCHIVE,
-    manifest::{Manifest, Object, OmittedData, SavedDump, SavedNode, SavedVolume},
-};
+use super::manifest::{Manifest, Object, OmittedData, SavedNode, SavedVolume};
 
-const FORMAT: u64 = 1;
+/// A tar archive without entries, for a volume that a dump fills.
+pub(crate) const EMPTY_ARCHIVE: &[u8] = &[0; 1024];
+
+/// A dump, with the snapshots that have it and the swarm's state of its time.
+#[derive(Debug, Clone)]
+struct IndexedDump {
+    dump: SavedDump,
+    snapshot: String,
+    state: String,
+    /// Whether the backup has the service's data as files, too.
+    has_files: bool,
+}
 
 /// The index of a backup in a repository.
 #[derive(Debug, Clone)]
 pub(crate) struct Index {
     pub(crate) repository: Repository,
+    id: String,
+    /// A volume with a `dump_of` waits for that dump. Its snapshot may have its files all the same.
     pub(crate) volumes: Vec<VolumeRecord>,
     /// Whether the restored swarm is a copy.
     pub(crate) is_for_copy: bool,
     /// What the run has failed to save.
     pub(crate) errors: Vec<String>,
-    /// It lacks the volumes, whose pins only the state has.
+    /// It lacks the dumps, and the volumes, whose pins only the state has.
     manifest: Manifest,
     state: String,
     unlock_key: Option<SecretString>,
-    /// The snapshot of each service's dump.
-    dumps: BTreeMap<String, String>,
+    dumps: BTreeMap<String, IndexedDump>,
     images: Vec<ImageRecord>,
     binds: Vec<String>,
 }
@@ -59,12 +75,14 @@ impl Index {
         )?;
         index.manifest.created = listed.time.as_second().try_into().unwrap_or_default();
         index.manifest.swarm.clone_from(&listed.swarm);
+        index.id.clone_from(&listed.id);
         Ok(index)
     }
 
     fn parse(repository: &Repository, bytes: &[u8]) -> Result<Self, ClusterError> {
         let mut index = Self {
             repository: repository.clone(),
+            id: String::new(),
             volumes: Vec::new(),
             is_for_copy: false,
             errors: Vec::new(),
@@ -94,9 +112,10 @@ impl Index {
                 // A new task gets an empty anonymous volume anyway.
                 Record::Volume(one) if one.dump_of.is_some() && is_anonymous(&one.name) => {}
                 Record::Volume(volume) => index.volumes.push(volume),
-                Record::Dump { node, service, snapshot } => {
-                    index.dumps.insert(service.clone(), snapshot);
-                    manifest.dumps.push(SavedDump { service, node });
+                Record::Dump { dump, snapshot } => {
+                    let has_files = dump.is_addition;
+                    let indexed = IndexedDump { dump, snapshot, state: String::new(), has_files };
+                    index.dumps.insert(indexed.dump.service.clone(), indexed);
                 }
                 Record::Image(image) => index.images.push(image),
                 Record::Binds { snapshot } => index.binds.push(snapshot),
@@ -108,20 +127,101 @@ impl Index {
             }
         }
         manifest.nodes.sort_by_key(|node| node.name.clone());
+        for (service, indexed) in &mut index.dumps {
+            indexed.state.clone_from(&index.state);
+            // In format 1, only the volumes name their dump.
+            let replaced = index.volumes.iter().filter(|one| one.dump_of.as_ref() == Some(service));
+            indexed.dump.volumes.extend(replaced.map(|one| one.name.clone()));
+        }
         Ok(index)
     }
 
-    /// Returns the manager's files, unlocked, and the table of contents.
-    pub(crate) async fn read_swarm(
+    /// Returns the start of its ID.
+    pub(crate) fn name(&self) -> String {
+        format!("{:.8}", self.id)
+    }
+
+    /// Returns its name and its time.
+    pub(crate) fn describe(&self) -> String {
+        let time = UNIX_EPOCH + Duration::from_secs(self.created().into());
+        format!("{} of {}", self.name(), humantime::format_rfc3339_seconds(time))
+    }
+
+    /// Lets a restore load all dumps, instead of taking the files of their volumes.
+    pub(crate) fn use_dumps(&mut self) {
+        for IndexedDump { dump, .. } in self.dumps.values_mut() {
+            dump.is_addition = false;
+            let is_own =
+                |one: &&mut VolumeRecord| one.node == dump.node && dump.volumes.contains(&one.name);
+            self.volumes
+                .iter_mut()
+                .filter(is_own)
+                .for_each(|one| one.dump_of = Some(dump.service.clone()));
+        }
+    }
+
+    pub(crate) fn list_dumps(&self) -> impl Iterator<Item = &SavedDump> {
+        self.dumps.values().map(|one| &one.dump)
+    }
+
+    /// Returns the dump that can fill a volume, even if the restore takes the files.
+    pub(crate) fn find_dump(&self, volume: &VolumeRecord) -> Option<&SavedDump> {
+        self.list_dumps()
+            .find(|dump| dump.node == volume.node && dump.volumes.contains(&volume.name))
+    }
+
+    pub(super) fn has_files_of(&self, service: &str) -> bool {
+        self.dumps.get(service).is_some_and(|one| one.has_files)
+    }
+
+    /// Takes the data of a volume from an `older` backup. It is restored as a volume of `node`.
+    pub(super) fn borrow_volume(&mut self, older: &Self, volume: &VolumeRecord, node: &str) {
+        self.volumes.push(VolumeRecord { node: node.into(), ..volume.clone() });
+        if let Some(indexed) = older.find_dump(volume).map(|dump| &older.dumps[&dump.service]) {
+            let mut indexed = indexed.clone();
+            indexed.dump.node = node.into();
+            self.dumps.insert(indexed.dump.service.clone(), indexed);
+        }
+    }
+
+    /// Takes the dumps that it lacks from an `older` backup, if they are all that backup has of their services. Returns those.
+    pub(super) fn borrow_dumps(&mut self, older: &Self) -> Vec<String> {
+        let is_needed = |IndexedDump { dump, .. }: &&IndexedDump| {
+            !dump.is_addition
+                && dump.volumes.is_empty()
+                && !self.dumps.contains_key(&dump.service)
+                && self.manifest.objects.contains_key(&format!("service {}", dump.service))
+        };
+        let needed = Vec::from_iter(older.dumps.values().filter(is_needed));
+        self.dumps.extend(needed.iter().map(|one| (one.dump.service.clone(), (*one).clone())));
+        needed.iter().map(|one| one.dump.service.clone()).collect()
+    }
+
+    /// Returns the manager's files in a snapshot, unlocked.
+    async fn unpack_state(
         &self,
+        snapshot: &str,
         restic: &Restic<'_>,
         cancel: &CancellationToken,
-    ) -> Result<(ManagerState, Manifest), ClusterError> {
+    ) -> Result<ManagerState, ClusterError> {
         let mut state =
-            ManagerState::unpack(&*restic.read_file(&self.state, "/swarm.tar.gz", cancel).await?)?;
+            ManagerState::unpack(&*restic.read_file(snapshot, "/swarm.tar.gz", cancel).await?)?;
         if state.is_locked() {
             state.unlock(self.unlock_key.as_ref().ok_or(RecoveryError::NeedsUnlockKey)?)?;
         }
+        Ok(state)
+    }
+
+    pub(crate) async fn read_state(
+        &self,
+        restic: &Restic<'_>,
+        cancel: &CancellationToken,
+    ) -> Result<ManagerState, ClusterError> {
+        self.unpack_state(&self.state, restic, cancel).await
+    }
+
+    /// Returns the table of contents. The `state` is its own.
+    pub(crate) fn to_manifest(&self, state: &ManagerState) -> Result<Manifest, ClusterError> {
         let objects = state.read_objects()?;
         let labels = objects.list_labels().unwrap_or_default();
         let mounted = objects.list_mount_sources().unwrap_or_default();
@@ -136,7 +236,8 @@ impl Index {
             labels: volume.labels.clone(),
         };
         let volumes = self.volumes.iter().map(describe).collect();
-        Ok((state, Manifest { volumes, ..self.manifest.clone() }))
+        let dumps = self.list_dumps().cloned().collect();
+        Ok(Manifest { volumes, dumps, ..self.manifest.clone() })
     }
 
     /// Removes the image and the bound files that the backup has from the needs of a service.
@@ -207,9 +308,9 @@ impl Index {
             .filter(|one| one.node == node && one.name.starts_with('/'));
         let own = Vec::from_iter(self.volumes.iter().filter(|one| one.node == node));
         let anonymous = own.iter().filter(|one| is_anonymous(&one.name));
-        let dumps = self.manifest.dumps.iter().filter(|dump| {
-            dump.node == node && own.iter().all(|one| one.dump_of.as_ref() != Some(&dump.service))
-        });
+        let dumps = self
+            .list_dumps()
+            .filter(|dump| dump.node == node && !dump.is_addition && dump.volumes.is_empty());
         omitted
             .map(|one| format!("directory {}", one.name))
             .chain(anonymous.map(|one| format!("anonymous volume {:.12}", one.name)))
@@ -226,9 +327,8 @@ impl Index {
         machines: &BTreeMap<String, MachineName>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        for service in self.dumps.keys() {
-            // A dump that is unreadable must not cost the present swarm.
-            self.write_dump(service, cluster, sink(), context).await?;
+        for dump in Vec::from_iter(self.list_dumps().filter(|dump| !dump.is_addition)) {
+            self.check_dump(&dump.service, cluster, context).await?;
         }
         for volume in &self.volumes {
             let machine = machines.get(&volume.node).map_or(&*volume.node, MachineName::as_str);
@@ -262,17 +362,103 @@ impl Index {
         volume.dump_of.is_some() || self.is_for_copy && is_entrance_volume(&volume.name)
     }
 
-    pub(crate) async fn write_dump(
+    /// Returns a volume if the backup has its files.
+    fn find_files(&self, node: &str, name: &str) -> Option<&VolumeRecord> {
+        let volume = self.volumes.iter().find(|one| one.node == node && one.name == name)?;
+        self.dumps.values().all(|dump| dump.snapshot != volume.snapshot).then_some(volume)
+    }
+
+    /// Downloads the files of a node's volume, even if it waits for a dump. Returns `false` if the backup lacks them.
+    pub(super) async fn stage_files(
+        &self,
+        (node, name): (&str, &str),
+        cluster: &Cluster,
+        machine: &MachineRecord,
+        files: &VolumeFiles,
+        context: Context<'_>,
+    ) -> Result<bool, ClusterError> {
+        let Some(volume) = self.find_files(node, name) else { return Ok(false) };
+        let restic = Restic::connect(&self.repository, cluster, machine, context).await?;
+        restic.download_volume(volume, &files.staging_path(), context).await.map(|()| true)
+    }
+
+    /// Returns the backups of its swarm before it, the newest first.
+    pub(super) fn list_older<'b>(&self, all: &'b [ListedBackup]) -> Vec<&'b ListedBackup> {
+        let older = all.iter().rev().skip_while(|one| one.id != self.id).skip(1);
+        older.filter(|one| one.swarm == self.manifest.swarm).collect()
+    }
+
+    /// Returns the newest backup before it that has the files of a node's volume.
+    pub(super) async fn find_older_files(
+        &self,
+        (node, name): (&str, &str),
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<Option<Self>, ClusterError> {
+        let restic = Restic::connect_to_any(&self.repository, cluster, context).await?;
+        let all = restic.list_backups(context.cancel).await?;
+        for listed in self.list_older(&all) {
+            if listed.volumes.contains(name) {
+                let older = Self::read(&restic, listed, context.cancel).await?;
+                if older.find_files(node, name).is_some() {
+                    return Ok(Some(older));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn find_indexed(&self, service: &str) -> Result<&IndexedDump, ClusterError> {
+        let missing = || ClusterError::request(format!("the backup lacks the dump of {service}"));
+        self.dumps.get(service).ok_or_else(missing)
+    }
+
+    /// Returns the commands that a service had when it wrote its dump. In format 1, only the swarm's state has them.
+    pub(super) async fn read_commands(
+        &self,
+        service: &str,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<DumpCommands, ClusterError> {
+        let indexed = self.find_indexed(service)?;
+        if let Some(commands) = &indexed.dump.commands {
+            return Ok(commands.clone());
+        }
+        let restic = Restic::connect_to_any(&self.repository, cluster, context).await?;
+        let objects =
+            self.unpack_state(&indexed.state, &restic, context.cancel).await?.read_objects()?;
+        DumpCommands::from_labels(|key| objects.find_container_label(service, key)).ok_or_else(
+            || {
+                let text = format!(
+                    "the backup does not say which command has written the dump of {service}"
+                );
+                ClusterError::refusal(
+                    text,
+                    "choose another backup, or read the dump with restic, and load it yourself",
+                )
+            },
+        )
+    }
+
+    /// Refuses a dump that cannot be read or has no command, so that it does not cost the present data.
+    pub(crate) async fn check_dump(
+        &self,
+        service: &str,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        Box::pin(self.read_commands(service, cluster, context)).await?;
+        self.write_dump(service, cluster, sink(), context).await
+    }
+
+    pub(super) async fn write_dump(
         &self,
         service: &str,
         cluster: &Cluster,
         output: impl AsyncWrite + Unpin + Send,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let snapshot = self.dumps.get(service);
-        let snapshot = snapshot.ok_or_else(|| {
-            ClusterError::request(format!("the backup lacks the dump of {service}"))
-        })?;
+        let snapshot = &self.find_indexed(service)?.snapshot;
         let restic = Restic::connect_to_any(&self.repository, cluster, context).await?;
         restic.write_dump(snapshot, service, output, context.cancel).await
     }
@@ -284,6 +470,20 @@ mod tests {
 
     /// The index of a real backup. The file must never change.
     const FIRST_FORMAT: &[u8] = include_bytes!("fixtures/index-1.jsonl");
+
+    #[test]
+    fn the_second_format_has_files_beside_a_dump() {
+        let repository = Repository::new("/backups", "restic", &[]);
+        let mut index =
+            Index::parse(&repository, include_bytes!("fixtures/index-2.jsonl")).unwrap();
+        let dump = index.find_dump(&index.volumes[0]).unwrap();
+        assert_eq!(Vec::from_iter(&dump.volumes), ["old_data", "old_up"]);
+        assert_eq!(dump.commands.as_ref().unwrap().restore, "cat >/data/rows");
+        assert!(index.volumes.iter().all(|one| !index.starts_empty(one)));
+        index.use_dumps();
+        assert!(index.volumes.iter().all(|one| index.starts_empty(one)));
+        assert!(index.has_files_of("old_web") && index.find_files("web1", "old_up").is_some());
+    }
 
     #[test]
     fn the_first_format_opens_whole() {
@@ -299,7 +499,9 @@ mod tests {
             ("web3", "shop_uploads", None),
         ];
         assert_eq!(Vec::from_iter(volumes), expected);
-        assert_eq!(index.dumps["shop_db"], index.volumes[1].snapshot);
+        let dump = index.find_dump(&index.volumes[1]).unwrap();
+        assert!(!dump.is_addition && index.find_files("web2", "shop_rows").is_none());
+        assert_eq!(index.dumps[&dump.service].snapshot, index.volumes[1].snapshot);
         assert_eq!(
             [index.manifest.nodes.len(), index.images.len(), index.binds.len(), index.state.len()],
             [3, 12, 3, 64]

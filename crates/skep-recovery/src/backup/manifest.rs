@@ -14,13 +14,12 @@ use skep_access::{ClusterError, error::RecoveryError};
 use skep_data::volumes::is_anonymous;
 use skep_engine::Engine;
 use skep_model::{Events, Role};
+use skep_node::backup::records::SavedDump;
 use skep_swarm::NodeId;
 use tokio_util::sync::CancellationToken;
 
-pub(super) const FORMAT: u64 = 1;
-
-/// Releases that cannot load dumps must refuse a file that has some.
-pub(super) const FORMAT_WITH_DUMPS: u64 = 2;
+/// The format of the files that this release writes.
+pub(super) const FORMAT: u64 = 3;
 
 const KINDS: [&str; 5] = ["node", "service", "secret", "config", "network"];
 
@@ -83,7 +82,7 @@ pub struct SavedVolume {
     /// The service and the path of an anonymous volume: `shop_db at /data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) anonymous: Option<String>,
-    /// Whether a dump has its data. Then the backup has no files of it, and a restoration empties it.
+    /// Whether a restore empties it for a dump. In a file, it says that the file has no pieces of the volume.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dumped: bool,
@@ -94,22 +93,17 @@ pub(super) fn name_volume_directory(node: &str, volume: &str) -> String {
     format!("volumes/{node}/{}", skep_service::storage::encode_source(volume))
 }
 
-/// The output of a service's dump command in a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct SavedDump {
-    pub service: String,
-    /// The node of the task that has written it.
-    pub node: String,
-}
-
-impl SavedDump {
-    pub(super) fn name_directory(&self) -> String {
-        format!("dumps/{}", self.service)
-    }
+/// Returns the directory of a dump's pieces in the file.
+pub(super) fn name_dump_directory(service: &str) -> String {
+    format!("dumps/{service}")
 }
 
 impl Manifest {
+    /// Returns the dumps that a restore loads.
+    pub fn list_loaded_dumps(&self) -> impl Iterator<Item = &SavedDump> {
+        self.dumps.iter().filter(|dump| !dump.is_addition)
+    }
+
     /// Returns what it lacks: one line for each reason.
     pub(crate) fn list_omissions(&self) -> Vec<String> {
         let mut places = BTreeMap::<_, Vec<_>>::new();
@@ -140,9 +134,7 @@ impl Manifest {
             reason: error.to_string(),
         };
         match serde_json::from_slice::<Value>(bytes).map_err(damaged)?["format"].as_u64() {
-            Some(format) if format > FORMAT_WITH_DUMPS => {
-                Err(RecoveryError::NewerFormat { format })
-            }
+            Some(format) if format > FORMAT => Err(RecoveryError::NewerFormat { format }),
             _ => serde_json::from_slice(bytes).map_err(damaged),
         }
     }

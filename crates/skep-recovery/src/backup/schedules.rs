@@ -46,21 +46,26 @@ pub(super) fn has_copy_hold(nodes: &[Node]) -> bool {
     nodes.iter().any(|node| node.labels.get(HOLD_LABEL).is_some_and(|value| value == COPY))
 }
 
+/// Returns whether a restore holds the schedules.
+pub(crate) fn has_restore_hold(nodes: &[Node]) -> bool {
+    nodes.iter().any(|node| node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING))
+}
+
 /// Fails for a state whose nodes cannot get the hold.
 pub(super) fn read_labels(state: &ManagerState) -> Result<NodeLabels, RecoveryError> {
     let labels = state.read_objects()?.list_labels();
     labels.ok_or_else(|| RecoveryError::damaged("its nodes have an unknown format"))
 }
 
-/// Ends the hold of a whole restore.
-pub(super) async fn release_hold(
+/// Ends the holds of all restores.
+pub(crate) async fn release_holds(
     access: &SwarmAccess,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let swarm = Swarm::new(&access.manager);
     let update = NodeUpdate { label_rm: [HOLD_LABEL.into()].into(), ..NodeUpdate::default() };
     for node in swarm.nodes(cancel).await? {
-        if node.labels.get(HOLD_LABEL).is_some_and(|value| value == RESTORING) {
+        if node.labels.get(HOLD_LABEL).is_some_and(|value| value.starts_with(RESTORING)) {
             swarm.update(&node.id, &update, cancel).await?;
         }
     }
@@ -153,17 +158,4 @@ pub(super) async fn reset_backups(
         }
     }
     Ok(())
-}
-
-/// Keeps a swarm that only has the data of a backup from running jobs, and from writing backups.
-pub(super) async fn hold_copy(
-    access: &SwarmAccess,
-    cancel: &CancellationToken,
-) -> Result<(), ClusterError> {
-    let label_add = [(HOLD_LABEL.into(), COPY.into())].into();
-    let update = NodeUpdate { label_add, ..NodeUpdate::default() };
-    for node in &access.nodes {
-        Swarm::new(&access.manager).update(&node.id, &update, cancel).await?;
-    }
-    Ok(access.services().mark_as_copy(cancel).await?)
 }

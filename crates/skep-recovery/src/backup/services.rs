@@ -17,7 +17,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::dumps::find_container;
+use super::dump_source::find_container;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 

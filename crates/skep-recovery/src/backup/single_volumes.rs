@@ -1,39 +1,45 @@
 //! Restores single volumes from an off-site backup, while the other services keep running.
 //!
 //! ```text
-//! download ──► hold the schedules ──► stop their services ──► replace ──► load a dump ──► start them ──► release
+//! download ──► mark ──► hold the schedules ──► stop their services ──► replace ──► load dumps ──► start them
+//!                                                        └──── on a failure ──► go back ──────────────┘
 //! ```
 
 use std::collections::BTreeSet;
 
-use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, error::RecoveryError};
+use skep_access::{
+    Cluster, ClusterError,
+    connect::nodes::SwarmAccess,
+    error::RecoveryError,
+    store::marks::{self, EarlierData, RestoreScope, Restoring},
+};
 use skep_context::Context;
 use skep_data::volumes::{Depth, Inventory, VolumeFiles, VolumePlace, label_node};
 use skep_deploy::backups::{BACKUP_JOB, Repository, Restic, Selector, VolumeRecord};
+use skep_node::backup::dumps::is_unrestarted;
 use skep_service::{
-    api::{Node, RestartCondition, Service},
-    pins::{HERE, MOVING, VolumeGroup, format_pin, list_local_volumes, uses_volume},
+    api::{Id, Node, Service},
+    pins::{HERE, MOVING, VolumeGroup, is_pinned, list_local_volumes, uses_volume},
+    placement::meets_constraints,
     stand_in::is_stand_in,
     writers::{describe_source, name_kind},
 };
-use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    dumps::{DumpWriter, load_dump},
+    dumps::{DumpLoad, DumpStore, Filling, fill_all},
     index::Index,
     schedules::edit_held_volumes,
     short_names::expand_volume_name,
 };
+use crate::restore_mark::{self, is_held};
 
 /// The plan for some volumes of one backup. Their services stop once.
 #[derive(Debug, Clone)]
 pub struct VolumeRestoration {
-    /// Where the first volume is now, which need not be where it was.
-    pub place: VolumePlace,
     index: Index,
-    /// The backup's ID and time.
-    origin: String,
+    /// The volumes that the user has named.
+    requested: BTreeSet<String>,
     parts: Vec<RestoredPart>,
     /// The services that a pin can stop, with all these volumes.
     group: VolumeGroup,
@@ -56,13 +62,6 @@ impl RestoredPart {
 
     fn find_dumped_service(&self) -> Option<&String> {
         self.saved[0].dump_of.as_ref()
-    }
-
-    /// Returns whether its services wait for a dump that an earlier run has not loaded.
-    fn is_held(&self, access: &SwarmAccess) -> bool {
-        let label = format_pin(&self.saved[0].name);
-        let mut values = access.nodes.iter().filter_map(|node| node.labels.get(&label));
-        self.find_dumped_service().is_some() && values.any(|value| value == MOVING)
     }
 }
 
@@ -135,32 +134,23 @@ fn mounts_any(service: &Service, volumes: &[VolumeRecord]) -> bool {
 }
 
 impl VolumeRestoration {
-    /// Finds the newest selected backup that has the volume `[NODE:]NAME`, and the node that gets it.
+    /// Finds the newest selected backup that has all the `volumes`, each `[NODE:]NAME`, and the nodes that get them. With
+    /// `uses_dumps`, their services load dumps instead of getting the files.
     ///
     /// # Errors
-    /// [`ClusterError::Request`] if no such backup has it; [`ClusterError::Guarded`] if its node is unknown, or if skep
-    /// cannot stop its services.
+    /// [`ClusterError::Request`] if no such backup has them; [`ClusterError::Guarded`] if a node is unknown, or if skep
+    /// cannot stop their services.
     pub async fn plan(
         cluster: &Cluster,
         repository: &Repository,
         selector: &Selector,
-        volume: &str,
-        context: Context<'_>,
-    ) -> Result<Self, ClusterError> {
-        Self::plan_all(cluster, repository, selector, &[volume.into()], context).await
-    }
-
-    /// As [`plan`](Self::plan), for the newest selected backup that has all these volumes.
-    ///
-    /// # Errors
-    /// As [`plan`](Self::plan).
-    pub async fn plan_all(
-        cluster: &Cluster,
-        repository: &Repository,
-        selector: &Selector,
         volumes: &[String],
+        uses_dumps: bool,
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
+        if restore_mark::load(cluster)?.is_some_and(|mark| mark.scope != RestoreScope::Volumes) {
+            marks::check_restored(cluster)?;
+        }
         let cancel = context.cancel;
         let access = SwarmAccess::of_cluster(cluster, cancel).await?;
         let inventory = Inventory::take(&access, Depth::Names, cancel).await?;
@@ -170,8 +160,9 @@ impl VolumeRestoration {
         let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
         let requested = volumes.iter().map(|text| RequestedVolume::find(text, &inventory));
         let requested = requested.collect::<Result<Vec<_>, _>>()?;
-        let (index, origin) =
-            Box::pin(find_index(cluster, repository, selector, &requested, context)).await?;
+        let index =
+            Box::pin(find_index(cluster, repository, selector, &requested, uses_dumps, context))
+                .await?;
         let mut parts: Vec<RestoredPart> = Vec::new();
         let mut group = VolumeGroup::default();
         for volume in &requested {
@@ -190,10 +181,8 @@ impl VolumeRestoration {
             }
             parts.push(part);
         }
-        let first = parts.first().zip(requested.first());
-        let (part, volume) = first.ok_or_else(|| ClusterError::request("no volume is named"))?;
-        let place = VolumePlace { node: part.node.clone(), name: volume.name.into() };
-        let restoration = Self { place, index, origin, parts, group };
+        let requested = requested.iter().map(|one| one.name.to_owned()).collect();
+        let restoration = Self { index, requested, parts, group };
         Box::pin(restoration.check_services(&access, cancel)).await?;
         Ok(restoration)
     }
@@ -206,6 +195,11 @@ impl VolumeRestoration {
                 .map(|one| VolumePlace { node: part.node.clone(), name: one.name.clone() })
         });
         places.collect()
+    }
+
+    /// Returns whether the user has named a volume. Any other only changes if a dump fills it.
+    pub fn is_requested(&self, name: &str) -> bool {
+        self.requested.contains(name)
     }
 
     /// Refuses containers that would not stop, and a dump that no service would load.
@@ -238,7 +232,8 @@ impl VolumeRestoration {
 
     /// Returns its lines in a plan, each with its consequence.
     pub fn list_steps(&self) -> Vec<(String, &'static str)> {
-        let Self { origin, parts, group, .. } = self;
+        let Self { index, parts, group, .. } = self;
+        let origin = index.describe();
         let mut steps = Vec::new();
         for RestoredPart { node, saved, .. } in parts {
             steps.extend(saved.iter().map(|one| {
@@ -246,13 +241,21 @@ impl VolumeRestoration {
                     true => String::new(),
                     false => format!("{}'s copy in ", one.node),
                 };
+                let form = match (&one.dump_of, index.find_dump(one)) {
+                    (Some(_), _) => "the dump in ",
+                    (None, Some(_)) => "the files in ",
+                    (None, None) => "",
+                };
                 (
                     format!(
-                        "~ restore {} {node}:{} from {source}backup {origin}",
+                        "~ restore {} {node}:{} from {form}{source}backup {origin}",
                         name_kind(&one.name),
                         one.name
                     ),
-                    "present data stays under another name",
+                    match self.is_requested(&one.name) {
+                        true => "present data stays under another name",
+                        false => "only if the dump writes to it",
+                    },
                 )
             }));
         }
@@ -268,14 +271,81 @@ impl VolumeRestoration {
         steps
     }
 
-    /// Restores the volumes, and waits for their services. Another run repairs an interrupted one.
+    /// Restores the volumes, and waits for their services. After a failure, all volumes have their earlier data again.
+    /// Another run repairs one that was killed.
     ///
     /// # Errors
-    /// Those of the target and of the nodes; [`ClusterError::SeveralNotConverged`].
+    /// Those of the target, of the nodes and of the dumps; [`ClusterError::SeveralNotConverged`].
     pub async fn run(&self, cluster: &Cluster, context: Context<'_>) -> Result<(), ClusterError> {
-        let cancel = context.cancel;
-        let access = &SwarmAccess::of_cluster(cluster, cancel).await?;
+        let access = &SwarmAccess::of_cluster(cluster, context.cancel).await?;
         let staged = Box::pin(self.stage_volumes(cluster, context)).await?;
+        let backup = self.index.name().into();
+        let mark = Restoring { backup, scope: RestoreScope::Volumes, ..Restoring::default() };
+        let volumes = staged.iter().map(|one| (one.node, &*one.record.name)).collect();
+        Box::pin(restore_mark::begin(cluster, mark, volumes, Some(&access.nodes), context.cancel))
+            .await?;
+        let loads = self.list_loads(cluster, access);
+        let replaced = Box::pin(self.replace_data(access, &staged, &loads, context)).await;
+        let ended = Box::pin(self.end(cluster, access, replaced.is_ok(), context)).await;
+        let started = async {
+            let mut ids = ended?;
+            let fillings = replaced.iter().flatten();
+            for (load, filling) in loads.iter().zip(fillings).filter(|(_, one)| one.needs_task) {
+                Box::pin(load.start(filling, context)).await?;
+            }
+            let nodes = access.services().nodes(context.cancel).await?;
+            // Without earlier data, a service stays stopped.
+            let runs = |one: &&Service| {
+                !is_unrestarted(&one.spec)
+                    && (replaced.is_ok() || nodes.iter().any(|node| meets_constraints(one, node)))
+            };
+            ids.extend(self.group.services.iter().filter(runs).map(|one| one.id.clone()));
+            let broken = Box::pin(access.services().converge_all(&ids, context)).await?;
+            if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+        };
+        let started = Box::pin(started).await;
+        if let (Err(_), Err(error)) = (&replaced, &started)
+            && !error.is_cancelled()
+        {
+            context
+                .events
+                .warn("", format!("the services are not back on their earlier data: {error}"));
+        }
+        replaced.and(started)
+    }
+
+    fn list_loads<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        access: &'a SwarmAccess,
+    ) -> Vec<DumpLoad<'a>> {
+        let store = DumpStore::Repository(&self.index);
+        let describe = |part: &'a RestoredPart| {
+            let service = part.find_dumped_service()?;
+            let dump = self.index.find_dump(&part.saved[0])?;
+            Some(DumpLoad {
+                cluster,
+                access,
+                store,
+                dump,
+                service,
+                machine: &part.node,
+                correction: None,
+                requested: Some(&self.requested),
+            })
+        };
+        self.parts.iter().filter_map(describe).collect()
+    }
+
+    /// Stops the services, and gives all volumes their data.
+    async fn replace_data(
+        &self,
+        access: &SwarmAccess,
+        staged: &[StagedVolume<'_>],
+        loads: &[DumpLoad<'_>],
+        context: Context<'_>,
+    ) -> Result<Vec<Filling>, ClusterError> {
+        let cancel = context.cancel;
         for part in &self.parts {
             let node = &access.find_node(&part.node)?.id;
             edit_held_volumes(access, node, |held| held | &part.list_volumes(), cancel).await?;
@@ -286,41 +356,66 @@ impl VolumeRestoration {
         {
             Box::pin(client.await_run(&job.id, BACKUP_JOB, context)).await?;
         }
-        let lasting = &CancellationToken::new();
-        // Swarm stops the services while no node has their pin, as during a move.
         client.remove_stand_ins(cancel).await?;
+        // A service without a pin must keep its node while it gets the constraint. One that waits must not start.
         let mut unpinned = Vec::from_iter(&self.parts);
-        // The emptied volumes of an interrupted run must not start their services.
-        unpinned.retain(|part| !part.is_held(access));
-        set_pins(access, unpinned.clone(), HERE).await?;
+        unpinned.retain(|part| {
+            self.group.services.iter().any(|service| {
+                part.saved.iter().any(|one| {
+                    uses_volume(&service.spec, &one.name) && !is_pinned(&service.spec, &one.name)
+                })
+            })
+        });
+        unpinned.retain(|part| part.saved.iter().all(|one| !is_held(&access.nodes, &one.name)));
+        set_pins(access, unpinned, HERE).await?;
         client.pin_volumes(&self.group, cancel).await?;
+        // Swarm stops the services while no node has their pin, as during a move.
         set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
-        let replaced = Box::pin(replace_volumes(&staged, context)).await;
-        let mut ready = Vec::from_iter(&self.parts);
-        ready.retain(|part| part.find_dumped_service().is_none());
-        set_pins(access, if replaced.is_ok() { ready } else { unpinned }, HERE).await?;
-        let evicted = client.restart_evicted(&self.group, lasting).await;
-        replaced?;
-        let mut ids = evicted?;
-        for part in &self.parts {
-            if let Some(service) = part.find_dumped_service() {
-                let write: DumpWriter<'_> =
-                    &|output| Box::pin(self.index.write_dump(service, cluster, output, context));
-                let volumes = &part.list_volumes();
-                Box::pin(load_dump(access, service, &part.node, volumes, write, context)).await?;
-            }
+        Box::pin(replace_volumes(staged, context)).await?;
+        let fillings = Box::pin(fill_all(loads, context)).await?;
+        let mut lacking = fillings.iter().flat_map(|filling| &filling.lacking);
+        match lacking.find(|name| self.requested.contains(*name)) {
+            Some(name) => Err(ClusterError::refusal(
+                format!(
+                    "backup {} has neither files of volume {name} nor a dump that fills it",
+                    self.index.describe()
+                ),
+                "choose an earlier backup with --at",
+            )),
+            None => Ok(fillings),
         }
+    }
+
+    /// Lets the services start on the new data if that `is_whole`, and else on the earlier data. Returns those that Swarm
+    /// does not start by itself. It cannot be canceled.
+    async fn end(
+        &self,
+        cluster: &Cluster,
+        access: &SwarmAccess,
+        is_whole: bool,
+        context: Context<'_>,
+    ) -> Result<Vec<Id>, ClusterError> {
+        let lasting = &CancellationToken::new();
+        let mut mark = restore_mark::load(cluster)?.unwrap_or_default();
+        let places = self.list_places();
+        let is_own = |one: &mut EarlierData| {
+            places.iter().any(|place| place.name == one.name && place.node == one.machine.as_str())
+        };
+        let own = Vec::from_iter(mark.volumes.extract_if(.., is_own));
+        if !is_whole {
+            Box::pin(restore_mark::go_back(access, &own, context)).await?;
+        }
+        // With the mark, a recovery would take back the volumes that a kill has left held, but not the others.
+        restore_mark::store(cluster, Some(mark).filter(|mark| !mark.volumes.is_empty())).await?;
+        if is_whole {
+            set_pins(access, Vec::from_iter(&self.parts), HERE).await?;
+        }
+        let evicted = access.services().restart_evicted(&self.group, lasting).await?;
         for part in &self.parts {
             let node = &access.find_node(&part.node)?.id;
             edit_held_volumes(access, node, |held| held - &part.list_volumes(), lasting).await?;
         }
-        let restarted = self.group.services.iter().filter(|one| {
-            !one.spec.mode.is_job()
-                && one.spec.task_template.restart_policy.condition != RestartCondition::None
-        });
-        ids.extend(restarted.map(|one| one.id.clone()));
-        let broken = Box::pin(client.converge_all(&ids, context)).await?;
-        if broken.is_empty() { Ok(()) } else { Err(ClusterError::SeveralNotConverged(broken)) }
+        Ok(evicted)
     }
 
     async fn stage_volumes(
@@ -332,8 +427,7 @@ impl VolumeRestoration {
         for part in &self.parts {
             let machine = cluster.machine(&part.node)?;
             if let Some(service) = part.find_dumped_service() {
-                // A dump that is unreadable must not cost the present data.
-                self.index.write_dump(service, cluster, sink(), context).await?;
+                self.index.check_dump(service, cluster, context).await?;
             }
             for record in &part.saved {
                 let files = self.index.stage_volume(record, cluster, machine, context).await?;
@@ -381,22 +475,31 @@ async fn replace_volumes(
     Ok(())
 }
 
-/// Returns the newest selected backup that has all `volumes`, with its ID and time.
+/// Returns the newest selected backup that has all `volumes`.
 async fn find_index(
     cluster: &Cluster,
     repository: &Repository,
     selector: &Selector,
     volumes: &[RequestedVolume<'_>],
+    uses_dumps: bool,
     context: Context<'_>,
-) -> Result<(Index, String), ClusterError> {
+) -> Result<Index, ClusterError> {
     let restic = Restic::connect_to_any(repository, cluster, context).await?;
     let all = restic.list_backups(context.cancel).await?;
     for listed in selector.list_matches(&all)? {
         // Only an index says which volumes a dump replaces.
         if volumes.iter().all(|one| listed.volumes.contains(one.name)) || !listed.dumps.is_empty() {
-            let index = Index::read(&restic, listed, context.cancel).await?;
-            if volumes.iter().all(|one| one.is_in(&index)) {
-                return Ok((index, format!("{:.8} of {}", listed.id, listed.time)));
+            let mut index = Index::read(&restic, listed, context.cancel).await?;
+            if uses_dumps {
+                index.use_dumps();
+            }
+            let is_dumped = |saved: &VolumeRecord| {
+                saved.dump_of.is_some() && volumes.iter().any(|one| one.name == saved.name)
+            };
+            if volumes.iter().all(|one| one.is_in(&index))
+                && (!uses_dumps || index.volumes.iter().any(is_dumped))
+            {
+                return Ok(index);
             }
         }
     }
@@ -404,6 +507,9 @@ async fn find_index(
         one.find_source().map_or(one.name.into(), |node| format!("{node}:{}", one.name))
     });
     Err(ClusterError::request(match &Vec::from_iter(names)[..] {
+        names if uses_dumps => {
+            format!("none of the selected backups has a dump for volume {}", names.join(", "))
+        }
         [name] => {
             let saved = BTreeSet::from_iter(
                 selector.list_matches(&all)?.into_iter().flat_map(|one| &one.volumes),

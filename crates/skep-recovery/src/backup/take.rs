@@ -23,10 +23,9 @@ use tokio_util::sync::CancellationToken;
 use super::{
     BackupKey,
     contents::Contents,
-    dumps::check_dumps_loaded,
     file::{Entry, MANIFEST, STATE, check_target, write_file},
     health::check_resumed,
-    manifest::{FORMAT, FORMAT_WITH_DUMPS, Manifest, Objects, SavedNode, list_objects},
+    manifest::{FORMAT, Manifest, Objects, SavedNode, list_objects},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -48,9 +47,9 @@ pub struct BackupRequest {
 }
 
 impl BackupRequest {
-    /// Requests a backup without volumes.
+    /// Requests a backup with the volumes.
     pub fn new(path: impl Into<PathBuf>, key: BackupKey) -> Self {
-        Self { path: path.into(), key, volumes: false, max_pause: Some(DEFAULT_MAX_PAUSE) }
+        Self { path: path.into(), key, volumes: true, max_pause: Some(DEFAULT_MAX_PAUSE) }
     }
 }
 
@@ -67,12 +66,12 @@ pub fn choose_manager(
         )));
     }
     check_target(&request.path, &request.key)?;
-    check_dumps_loaded(cluster)?;
+    marks::check_restored(cluster)?;
     let unreached = access.list_unreached();
     if let Some(node) = unreached.first().filter(|_| request.volumes) {
         return Err(ClusterError::refusal(
             format!("cannot read the volumes of node {}", node.called()),
-            "start its machine, or remove the node",
+            "start its machine, remove the node, or use --state-only",
         ));
     }
     let managers =
@@ -129,14 +128,14 @@ async fn send_entries(
     };
     let now = cluster.home().now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let manifest = Manifest {
-        format: if contents.dumps.is_empty() { FORMAT } else { FORMAT_WITH_DUMPS },
+        format: FORMAT,
         created: now.as_secs().try_into().unwrap_or(u32::MAX),
         swarm: swarm.local(cancel).await?.cluster.unwrap_or_default(),
         engine: access.manager.release().into(),
         nodes: list_nodes(cluster, &access),
         objects,
         volumes: contents.volumes.clone(),
-        dumps: contents.dumps.iter().map(|source| source.dump.clone()).collect(),
+        dumps: contents.describe_dumps(),
         omitted: contents.omitted.clone(),
     };
     manifest.warn_of_omitted(events);

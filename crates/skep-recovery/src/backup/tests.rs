@@ -36,10 +36,10 @@ async fn format_1_opens_and_a_newer_one_is_refused() {
         backup.manifest
     );
     assert_eq!(backup.manifest.nodes[0].id, backup.state.node());
-    let newer = write_bytes(3, BackupKey::None).await;
+    let newer = write_bytes(4, BackupKey::None).await;
     assert_eq!(
         open_bytes(&newer, BackupKey::None).await.unwrap_err(),
-        "the backup has format 3, which needs a newer skep"
+        "the backup has format 4, which needs a newer skep"
     );
 }
 
@@ -50,10 +50,16 @@ async fn format_2_opens_with_its_dump_and_its_services() {
     let backup =
         Backup::open(file.path(), BackupKey::None, &CancellationToken::new()).await.unwrap();
     assert!(backup.manifest.to_string().contains("0 volumes, 1 dump as of"), "{}", backup.manifest);
-    let (output, mut input) = duplex(BUFFER);
-    let saved = &backup.manifest.dumps[0];
-    let mut reader = backup.skip_to(&BackupKey::None, Some(saved)).await.unwrap();
-    reader.copy_pieces(&saved.name_directory(), output).await.unwrap();
+    let (output, mut input) = tokio::io::duplex(1024);
+    let Storage::File(file) = &backup.storage else { panic!("expected a file") };
+    file.write_dump("mom_web", output).await.unwrap();
+    assert_eq!(
+        Vec::from_iter(&backup.manifest.list_loaded_dumps().next().unwrap().volumes),
+        ["mom_d"]
+    );
+    let command =
+        backup.state.read_objects().unwrap().find_container_label("mom_web", "skep.backup.dump");
+    assert!(command.unwrap().starts_with("cat "));
     let mut dump = Vec::new();
     tokio::io::copy(&mut input, &mut dump).await.unwrap();
     assert_eq!(dump, b"row\n");
@@ -61,6 +67,19 @@ async fn format_2_opens_with_its_dump_and_its_services() {
     assert_eq!((&*service.name, service.running_tasks), ("mom_web", 1));
     assert_eq!(service.image, "localhost:0/mom_web:65243924cbb5");
     assert!(service.mount_sources.contains(&"mom_d".into()), "{service:?}");
+}
+
+#[tokio::test]
+async fn format_3_loads_its_dump_only_on_request() {
+    let mut backup =
+        open_bytes(include_bytes!("fixtures/format-3.tar"), BackupKey::None).await.unwrap();
+    assert!(backup.manifest.to_string().contains("1 volume, 1 dump as of"), "{}", backup.manifest);
+    assert_eq!(backup.manifest.list_loaded_dumps().count(), 0);
+    backup.use_dumps().unwrap();
+    let dump = backup.manifest.list_loaded_dumps().next().unwrap();
+    assert_eq!(dump.commands.as_ref().unwrap().dump, "cat /data/rows");
+    assert_eq!(Vec::from_iter(backup.list_dumped("web1")), ["mom_d"]);
+    open_bytes(FORMAT_1, BackupKey::None).await.unwrap().use_dumps().unwrap_err();
 }
 
 #[tokio::test]

@@ -51,17 +51,18 @@ impl Examination<'_> {
         let restored = source.list_restored_volumes();
         if let Some(replaced) = recovery.replaced.as_mut() {
             for (machine, name) in restored.iter().cloned() {
-                let Some(Some(volumes)) = disks.get(&machine) else {
+                let Some(Some(_)) = disks.get(&machine) else {
                     let text = format!("cannot list the volumes of {machine}");
                     return Err(ClusterError::refusal(text, "restart the machine"));
                 };
                 if replaced.volumes.iter().all(|one| (&one.machine, &one.name) != (&machine, &name))
                 {
-                    let mut existing: BTreeSet<_> = volumes.keys().cloned().collect();
                     let holder = self.cluster.machine(machine.as_str())?;
                     let files =
                         VolumeFiles::of_machine(self.cluster, holder, &name, self.cancel).await?;
-                    existing.extend(files.list_earlier_paths(self.cancel).await?);
+                    let mut existing = files.list_existing(self.cancel).await?;
+                    let own = restored.iter().filter(|(other, _)| *other == machine);
+                    existing.extend(own.map(|(_, name)| name.clone()));
                     replaced.volumes.push(ReplacedVolume { machine, name, existing });
                 }
             }

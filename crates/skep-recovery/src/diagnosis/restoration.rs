@@ -1,27 +1,32 @@
 //! Plans to replace a swarm by that of a backup.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use skep_access::{
     Cluster, ClusterError, MachineRecord,
     error::RecoveryError,
-    store::marks::{self, Recovering, RecoveryStage, Replaced},
+    store::marks::{self, Recovering, RecoveryStage, Replaced, RestoreScope},
 };
 use skep_model::{MachineName, Role};
-use skep_swarm::Swarm;
+use skep_node::backup::{dumps::DumpCommands, records::SavedDump};
+use skep_service::{Services, api::Service, pins::format_pin};
+use skep_swarm::{Node, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use super::{Examination, effects::MAY_START_ELSEWHERE, survey_running};
+use super::{Examination, RecoveryOptions, effects::MAY_START_ELSEWHERE, survey_running};
 use crate::{
-    backup::{Backup, describe_objects, list_objects},
+    backup::{Backup, ISOLATION, describe_objects, list_objects, schedules::has_restore_hold},
+    restore_mark::{self, is_held},
     swarm::{Recovery, Source},
 };
 
 const LOSES_CHANGES: &str = "later changes are lost";
 
 /// Plans to replace a cluster's swarm, which must be empty or broken unless `force` is set. Without it, an interrupted
-/// restoration of the same file whose swarm works is completed. If that has not loaded its dumps, it begins again,
-/// because a dump needs empty volumes.
+/// restoration of the same backup whose swarm works is completed.
 pub async fn plan_restoration(
     cluster: &Cluster,
     backup: &Arc<Backup>,
@@ -33,50 +38,130 @@ pub async fn plan_restoration(
     let mark = marks::recovery(cluster.home(), &cluster.record().name).get()?;
     let quorum = examination.find_quorum(&BTreeMap::new());
     let running = quorum.and_then(|(manager, _)| survey.local(manager)?.cluster.as_ref());
-    let is_restored = |mark: &&Recovering| {
-        mark.backup.as_ref() == Some(&backup.path)
-            && mark.stage != RecoveryStage::Leaving
-            && running == Some(&backup.manifest.swarm)
+    let is_restored = |(_, nodes): &(&MachineName, &[Node])| {
+        !force && running == Some(&backup.manifest.swarm) && !backup.was_begun_differently(nodes)
     };
-    let pending = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
-    let lacks_dumps = pending.is_some_and(|pending| pending.backup == backup.path);
-    // Only the store that began a restoration knows of its dumps, so a colleague's never completes it.
-    let can_complete = backup.manifest.dumps.is_empty();
-    let mut recovery = match mark.as_ref().filter(is_restored).zip(quorum) {
-        Some((mark, quorum))
-            if !force && can_complete && !backup.was_begun_differently(quorum.1) =>
-        {
-            examination.plan_completion(mark, quorum, &BTreeMap::new())?
-        }
-        _ => {
-            let gone = examination.check_missing_managers(force).await?;
-            if !force && !lacks_dumps {
-                examination.check_empty().await?;
+    let mut completion = None;
+    if let Some(quorum @ (manager, nodes)) = quorum.filter(is_restored)
+        && let Some(dumps) = list_pending_dumps(cluster, backup, mark.as_ref(), nodes)?
+    {
+        let recovery = match &mark {
+            Some(mark) => examination.plan_completion(mark, quorum, &BTreeMap::new())?,
+            None => {
+                let mut recovery = examination.plan_rejoins(manager, nodes, &BTreeMap::new());
+                recovery.findings.push((
+                    "an earlier restore is unfinished".into(),
+                    "only its last steps remain",
+                ));
+                recovery
             }
-            let mut recovery = Recovery { gone, ..examination.plan_from_backup(backup, true)? };
-            examination.keep_replaced(&mut recovery, mark).await?;
-            recovery
-        }
+        };
+        completion = Some(Recovery { dumps, ..recovery });
+    }
+    let mut recovery = match completion {
+        Some(recovery) => recovery,
+        None => Box::pin(examination.plan_replacement(backup, force, mark)).await?,
     };
     recovery.findings.extend(backup.plan_hold(cluster)?);
+    recovery.isolates = backup.is_isolated_in(cluster);
+    recovery.findings.extend(recovery.isolates.then(|| (ISOLATION.0.into(), ISOLATION.1)));
     Box::pin(examination.add_effects(&mut recovery)).await?;
     Ok(recovery)
 }
 
+/// Returns the services that wait for their dumps, if an unfinished restore has restarted the swarm of `nodes` from `backup`.
+fn list_pending_dumps(
+    cluster: &Cluster,
+    backup: &Backup,
+    recovering: Option<&Recovering>,
+    nodes: &[Node],
+) -> Result<Option<BTreeSet<String>>, ClusterError> {
+    let is_restarting = recovering.map(|mark| {
+        mark.backup.as_ref() == Some(&backup.path) && mark.stage != RecoveryStage::Leaving
+    });
+    if let Some(mark) = restore_mark::load(cluster)? {
+        let is_same = mark.backup == backup.path && mark.scope == RestoreScope::Swarm;
+        return Ok((is_same && is_restarting.unwrap_or(mark.has_replaced)).then_some(mark.dumps));
+    }
+    // The first form of the mark may be stale, and does not name the dumps, so the swarm decides.
+    let first_form = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
+    let is_waiting = |dump: &SavedDump| dump.volumes.iter().any(|name| is_held(nodes, name));
+    let dumps = &backup.manifest.dumps;
+    let is_confirmed = first_form.is_some_and(|mark| mark.backup == backup.path)
+        && (has_restore_hold(nodes) || dumps.iter().any(is_waiting));
+    let is_pinned =
+        |name: &String| nodes.iter().any(|node| node.labels.contains_key(&format_pin(name)));
+    let pending = backup.manifest.list_loaded_dumps();
+    let pending = pending.filter(|dump| is_waiting(dump) || !dump.volumes.iter().any(is_pinned));
+    Ok(is_restarting
+        .unwrap_or(is_confirmed)
+        .then(|| pending.map(|dump| dump.service.clone()).collect()))
+}
+
+/// Plans the return to the swarm and the volumes that a `restoration` has replaced, if it has failed to load a dump.
+/// Returns `None` if there is nothing to return to.
+///
+/// # Errors
+/// If a machine does not respond.
+pub async fn plan_return(
+    cluster: &Cluster,
+    restoration: &Recovery,
+    cancel: &CancellationToken,
+) -> Result<Option<Recovery>, ClusterError> {
+    let restoring = restore_mark::load(cluster)?.filter(|mark| !mark.dumps.is_empty());
+    let state = restoration.replaced_state.as_ref().filter(|_| restoration.replaces_objects);
+    let Some((restoring, state)) = restoring.zip(state) else { return Ok(None) };
+    let mark = Recovering {
+        manager: restoration.manager.clone(),
+        backup: Some(restoring.backup),
+        displaced: None,
+        stage: RecoveryStage::Leaving,
+        swarm: cluster.record().swarm.clone(),
+        dropped: Vec::new(),
+        raft: None,
+        has_unchecked_pins: false,
+        replaced: restoration.replaced.clone(),
+    };
+    let attachment = marks::recovery(cluster.home(), &cluster.record().name).attachment();
+    skep_store::write_private(&attachment, &state.pack()?)?;
+    let survey = &Box::pin(survey_running(cluster, cancel)).await?;
+    let cluster = &Examination { cluster, survey, cancel }.revert_record(Some(&mark));
+    let examination = Examination { cluster, survey, cancel };
+    let options = RecoveryOptions::default();
+    let mut recovery = examination.plan_continuation(&mark, None, &options, &BTreeMap::new())?;
+    recovery.abandons_restore = true;
+    Box::pin(examination.add_effects(&mut recovery)).await?;
+    Ok(Some(recovery))
+}
+
 impl Examination<'_> {
-    async fn check_empty(&self) -> Result<(), ClusterError> {
+    async fn plan_replacement(
+        &self,
+        backup: &Arc<Backup>,
+        force: bool,
+        mark: Option<Recovering>,
+    ) -> Result<Recovery, ClusterError> {
+        let gone = self.check_missing_managers(force).await?;
+        let mut recovery = Recovery { gone, ..self.plan_from_backup(backup, true)? };
+        recovery.dumps.extend(backup.manifest.list_loaded_dumps().map(|dump| dump.service.clone()));
         let working = self.survey.swarms.iter().filter(|swarm| swarm.nodes.is_some());
         let managers = working.filter_map(|swarm| self.survey.engine(swarm.managers.first()?));
         for manager in Vec::from_iter(managers) {
             let mut objects = list_objects(manager, self.cancel).await?;
             objects.retain(|_, object| object.kind != "node");
-            if !objects.is_empty() {
+            if !objects.is_empty() && !force {
                 let cluster = self.cluster.record().name.clone();
                 let content = describe_objects(&objects);
                 return Err(RecoveryError::SwarmRuns { cluster, content }.into());
             }
+            recovery.replaces_objects |= !objects.is_empty();
+            for Service { spec, .. } in Services::new(manager).list(self.cancel).await? {
+                let commands = DumpCommands::read(&spec);
+                recovery.corrections.extend(commands.map(|commands| (spec.name, commands)));
+            }
         }
-        Ok(())
+        self.keep_replaced(&mut recovery, mark).await?;
+        Ok(recovery)
     }
 
     /// Adds what a recovery needs to return to the present swarm, or to the one before an interrupted run.

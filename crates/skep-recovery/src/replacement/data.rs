@@ -13,11 +13,10 @@ use skep_deploy::{
 use skep_engine::Engine;
 use skep_model::MachineName;
 use skep_swarm::{NodeUpdate, Swarm};
-use tokio::io::sink;
 use tokio_util::sync::CancellationToken;
 
 use super::{Replacement, swarm_facts::StateSource};
-use crate::backup::{DumpWriter, Index, load_dump};
+use crate::backup::{DumpLoad, DumpStore, EMPTY_ARCHIVE, Index};
 use crate::pins::pin_services;
 use crate::replacement_mark::{Origin, Placement, Progress};
 
@@ -63,8 +62,7 @@ impl Replacement {
             for placement in placements.iter().filter(|one| !one.is_done) {
                 let Some((index, saved)) = self.find_saved(placement)? else { continue };
                 match &saved.dump_of {
-                    // A dump that is unreadable must not cost the present swarm.
-                    Some(service) => index.write_dump(service, cluster, sink(), context).await?,
+                    Some(service) => index.check_dump(service, cluster, context).await?,
                     None => {
                         let machine = cluster.machine(placement.machine.as_str())?;
                         staged.push((
@@ -232,22 +230,41 @@ impl Replacement {
         placements: &[&Placement],
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let mut dump = None;
+        let mut found = None;
         for placement in placements {
             let Some((index, saved)) = self.find_saved(placement)? else { continue };
-            // An interrupted run may have loaded a part.
-            let files = index
-                .stage_volume(saved, cluster, cluster.machine(machine.as_str())?, context)
-                .await?;
-            files.await_unused(context).await?;
-            files.commit(&saved.labels, context).await?;
-            dump = Some(index).zip(saved.dump_of.as_deref());
+            let record = cluster.machine(machine.as_str())?;
+            let files =
+                VolumeFiles::of_machine(cluster, record, &saved.name, context.cancel).await?;
+            // Only a new volume gets labels.
+            if files.inspect(context.cancel).await?.is_none() {
+                files.stage(EMPTY_ARCHIVE, "", context.cancel).await?;
+                files.commit(&saved.labels, context).await?;
+            }
+            found = Some(index).zip(index.find_dump(saved));
         }
-        let Some((index, service)) = dump else { return Ok(()) };
-        let write: DumpWriter<'_> =
-            &|output| Box::pin(index.write_dump(service, cluster, output, context));
-        let volumes = placements.iter().map(|one| one.volume.clone()).collect();
-        load_dump(access, loader, machine.as_str(), &volumes, write, context).await?;
+        let Some((index, dump)) = found else { return Ok(()) };
+        let mut dump = dump.clone();
+        // The machine may keep a newer copy of another volume of the service.
+        dump.volumes.retain(|name| placements.iter().any(|one| one.volume == *name));
+        let load = DumpLoad {
+            cluster,
+            access,
+            store: DumpStore::Repository(index),
+            dump: &dump,
+            service: loader,
+            machine: machine.as_str(),
+            correction: None,
+            requested: None,
+        };
+        let filling = Box::pin(load.fill(context)).await.inspect_err(|_| {
+            context.events.warn(machine, format!("{loader} waits for its dump, and stays stopped"));
+        })?;
+        // Once its service runs, another run must not empty the volumes again.
+        if !filling.needs_task {
+            mark_done(cluster, |one| placements.contains(&one)).await?;
+        }
+        Box::pin(load.start(&filling, context)).await?;
         mark_done(cluster, |one| placements.contains(&one)).await
     }
 }

@@ -135,7 +135,7 @@ pub(super) fn parse_service(
     if context.secrets.values.occur_in(cursor.node) {
         container["Labels"][ENCRYPTED_LABEL] = "true".into();
     }
-    backup.inspect(|cursor| backup::add_labels(cursor, &mut spec));
+    backup.inspect(|cursor| backup::add_labels(cursor, &declared.volumes, &mut spec));
     scratch.inspect(|cursor| backup::add_paths(cursor, SCRATCH_LABEL, &mut spec));
     route.inspect(|route| https::add_route(&name, route, &mut spec));
     public.inspect(|cursor| public::add_label(cursor, &ports, &mut spec));

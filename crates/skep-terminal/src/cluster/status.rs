@@ -67,6 +67,9 @@ fn describe_result(reading: &Reading) -> &'static str {
         Reading { is_problem: true, .. } => "problem",
         // Such a reading only exists if something has changed.
         Reading { kind, .. } if kind.is_cause() => "warning",
+        Reading { kind: ReadingKind::Backup | ReadingKind::OffSiteBackup, value: None, .. } => {
+            "note"
+        }
         // Without the edition, their problems are notes.
         Reading { kind: ReadingKind::CrashLoops | ReadingKind::Alerts, notes, .. }
             if !notes.is_empty() =>

@@ -12,6 +12,7 @@ use skep_cluster::{
     up::SwarmConflict,
 };
 use skep_engine::EngineError;
+use skep_guest::command::quote;
 use skep_guest::{GuestError, adopt::AdoptError};
 use skep_machine::MachineError;
 use skep_model::{MachineName, MachineState, Role};
@@ -137,7 +138,16 @@ pub fn of_recovery(error: &RecoveryError) -> String {
         RecoveryError::Interrupted { backup: Some(file) } => {
             return format!(
                 "continue with `skep swarm restore {}`, or keep the last working swarm with `skep swarm recover`",
-                skep_guest::command::quote(&file.to_string_lossy())
+                quote(&file.to_string_lossy())
+            );
+        }
+        RecoveryError::RestoreUnfinished { backup, is_data_only, volumes } => {
+            let noun = if backup.is_relative() { "backup" } else { "swarm" };
+            let backup = quote(&backup.to_string_lossy());
+            let mut options = String::from_iter(is_data_only.then_some(" --data-only"));
+            options.extend(volumes.iter().map(|name| format!(" --volume {}", quote(name))));
+            return format!(
+                "repeat `skep {noun} restore {backup}{options}` with the same options, or abandon it with `skep swarm recover`"
             );
         }
         RecoveryError::OtherSwarm { manager } => {
@@ -226,7 +236,7 @@ fn describe_extraction(backup: &std::path::Path, is_encrypted: bool, volume: &st
     let name = volume.split_once(':').map_or(volume, |(_, name)| name);
     // A pipe cannot be read again.
     let file = if backup.starts_with("/dev") { "BACKUP".into() } else { backup.to_string_lossy() };
-    let file = skep_guest::command::quote(&file);
+    let file = quote(&file);
     let tar = |options| match is_encrypted {
         true => format!("age -d {file} | tar {options} -"),
         false => format!("tar {options} {file}"),

@@ -8,7 +8,7 @@ use skep_cluster::{
     error::RecoveryError,
     execute::SwarmConflict,
     recovery::{
-        check_recovered, check_replaced, find_moved_host, list_gone,
+        check_recovered, check_replaced, check_restored, find_moved_host, list_gone,
         unfinished::{Removal, removal},
     },
     state::{
@@ -69,7 +69,7 @@ async fn explain_machines(
     readings: &[Reading],
 ) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
-    let unfinished = match check_replaced(cluster) {
+    let unfinished = match check_replaced(cluster).and_then(|()| check_restored(cluster)) {
         Err(ClusterError::Recovery(error)) => Some(error),
         _ => Box::pin(find_moved_host(cluster, session.cancel)).await,
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use skep_cluster::{
-    Cluster,
+    Cluster, ClusterError,
     backup::{Backup, Permissions},
     backups::{Repository, Restic, Selector},
     change::{self, FileOptions},
@@ -65,7 +65,12 @@ pub(super) async fn restore_cluster(
     let cluster = Cluster::open(&home, &name)?;
     let is_copy = !args.take_over && becomes_copy(&cluster, &file, args.source.from.as_deref());
     let restic = Restic::connect_to_any(repository, &cluster, operation).await?;
-    let backup = Arc::new(Box::pin(Backup::fetch(&restic, selector, is_copy, operation)).await?);
+    let mut backup = Box::pin(Backup::fetch(&restic, selector, is_copy, operation)).await?;
+    backup.allows_outgoing = args.allow_outgoing;
+    if args.dump {
+        backup.use_dumps()?;
+    }
+    let backup = Arc::new(backup);
     let yes = args.yes || matches!(prepared, Prepared::New) && !args.force;
     if args.data_only {
         let permissions = Permissions { force: args.force, takes_over: args.take_over };
@@ -134,6 +139,7 @@ async fn prepare_machines(
     }
     let mut options = ReplacementOptions::default();
     options.selector = Some(selector.clone());
+    options.uses_dumps = args.dump;
     options.only_prepares = args.force || args.data_only || args.source.from.is_some();
     if !options.only_prepares {
         return replace_nodes(context, &names, options, args.dry, args.yes).await.map(|()| None);
@@ -188,10 +194,11 @@ async fn restore_data(
     }
     confirm_plan(context, yes).await?;
     if let Err(error) = change.execute().await {
+        let is_of_command = matches!(error, ClusterError::RestoreCommand { .. });
         let failure = Box::pin(explain_error(context, error)).await;
-        return Err(
-            Failure::partly(failure, 1).with_fix("correct the cause, and run the command again")
-        );
+        let fix = failure.fix.clone().filter(|_| is_of_command);
+        let fix = fix.unwrap_or("correct the cause, and run the command again".into());
+        return Err(Failure::partly(failure, 1).with_fix(fix));
     }
     context.say("The data is restored. If the deployment fails, `skep up` continues it.");
     deploy_file(context, Some(file), false).await?;

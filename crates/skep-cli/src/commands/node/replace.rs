@@ -24,6 +24,7 @@ pub(super) async fn run(context: &Context, args: &ReplaceArgs) -> Result<(), Fai
     let mut options = ReplacementOptions::default();
     options.with.clone_from(&args.with);
     options.accepts_data_loss = args.accept_data_loss;
+    options.uses_dumps = args.dump;
     options.deletes_disks = args.force;
     options.keep.clone_from(&args.keep);
     options.restore.clone_from(&args.restore);

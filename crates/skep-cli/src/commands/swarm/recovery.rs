@@ -5,7 +5,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
 };
 
@@ -18,7 +18,7 @@ use skep_cluster::{
     error::RecoveryError,
     execute::up,
     plan::{ActionPlan, Operation, preview},
-    recovery::{RecoveryOptions, lacks_dumps, needs_new_cluster},
+    recovery::{RecoveryOptions, is_restoring, needs_new_cluster},
     volumes::ArchiveKind,
 };
 use skep_docker_machine::args::parse_driver;
@@ -64,7 +64,7 @@ pub(super) async fn back_up_swarm(context: &Context, args: &BackupArgs) -> Resul
         None => BackupKey::Recipients(args.recipient.clone()),
     };
     let mut request = BackupRequest::new(&args.file, key);
-    request.volumes = args.volumes;
+    request.volumes = !args.state_only;
     request.max_pause = (!args.no_pause).then_some(args.max_pause);
     let saved = dry_run::execute(
         context,
@@ -81,7 +81,11 @@ pub(super) async fn restore_swarm(context: &Context, args: &RestoreArgs) -> Resu
     context.selection.needs_no_engine()?;
     let home = context.home()?;
     let name = context.selection.cluster_name(&home)?;
-    let backup = open_backup(context, &args.file, &args.key).await?;
+    let mut backup = open_backup(context, &args.file, &args.key).await?;
+    Arc::make_mut(&mut backup).allows_outgoing = args.allow_outgoing;
+    if args.dump {
+        Arc::make_mut(&mut backup).use_dumps()?;
+    }
     let is_new = needs_new_cluster(&home, &name);
     let nodes = backup.manifest().nodes.len();
     if is_new && nodes > MAX_MACHINES {
@@ -186,16 +190,22 @@ pub(crate) async fn confirm_and_execute(
     confirm_plan(context, yes).await?;
     let option = name_option(&cluster.record().name);
     let (has_begun, has_restarted) = (AtomicBool::new(false), AtomicBool::new(false));
-    let has_finished = AtomicBool::new(false);
+    let finished = AtomicUsize::new(0);
     let executed = change.execute_with(|operation, _| match operation {
         Operation::BeginRecovery(_) => has_begun.store(true, Ordering::Relaxed),
         Operation::RestartSwarm(_) => has_restarted.store(true, Ordering::Relaxed),
-        Operation::FinishRecovery(_) => has_finished.store(true, Ordering::Relaxed),
+        // After a dump has failed, a second recovery returns to the earlier swarm.
+        Operation::FinishRecovery(_) => drop(finished.fetch_add(1, Ordering::Relaxed)),
         _ => {}
     });
     if let Err(error) = executed.await {
         let is_of_machines = matches!(error, ClusterError::Partly { .. });
+        let is_of_command = matches!(error, ClusterError::RestoreCommand { .. });
         let mut failure = Box::pin(explain_error(context, error)).await;
+        if is_of_command {
+            let exit = if is_restoring(cluster) { Exit::Partly } else { Exit::Failed };
+            return Err(Failure { exit, ..failure });
+        }
         if !has_begun.into_inner() {
             if is_of_machines {
                 (failure.exit, failure.fix) = (Exit::Failed, None);
@@ -204,8 +214,11 @@ pub(crate) async fn confirm_and_execute(
                 .or_fix("the swarm is unchanged: correct the cause, and run the command again"));
         }
         let mut fix = "correct the cause, and run the command again to continue".to_owned();
-        if replaces_swarm && has_finished.into_inner() {
-            fix = match lacks_dumps(cluster) {
+        let finished = finished.into_inner();
+        if finished > 1 {
+            return Err(failure.or_fix("correct the cause, and run the command again"));
+        } else if replaces_swarm && finished > 0 {
+            fix = match is_restoring(cluster) {
                 true => {
                     "services lack their data: correct the cause, and run the command again".into()
                 }

@@ -65,7 +65,7 @@ pub(super) async fn read_data(
         (left.node.clone(), left.name.clone(), text)
     });
     // A restore also holds the pins of volumes until it has loaded their dumps, and is reported itself.
-    let is_restoring = crate::recovery::lacks_dumps(cluster)
+    let is_restoring = crate::recovery::is_restoring(cluster)
         || crate::recovery::check_replaced(cluster).is_err()
         || inventory
             .nodes
@@ -153,7 +153,7 @@ pub(super) fn judge_marks(cluster: &Cluster, held: &[String]) -> [Reading; 2] {
     let held = held.iter().map(|service| format!("the placement of {service}"));
     let upgrades: Vec<_> = begun.map(ToString::to_string).chain(held).collect();
     let is_recovering = marks::recovery(cluster.home(), &record.name).is_set()
-        || marks::pending_dumps(cluster.home(), &record.name).is_set();
+        || crate::recovery::is_restoring(cluster);
     let recoveries = Vec::from_iter(is_recovering.then(|| "the last one".to_owned()));
     [
         judge_names(Kind::UnfinishedUpgrade, &upgrades),

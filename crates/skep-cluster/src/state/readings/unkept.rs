@@ -1,10 +1,11 @@
 //! Finds the data that the next crash or the loss of a host would cost, and the data that is gone.
 
 use skep_data::volumes::Inventory;
+use skep_deploy::backups::DumpRule;
 use skep_guest::command::quote;
 use skep_model::{Advice, Reading, ReadingKind};
 use skep_service::{
-    pins::{HERE, format_pin},
+    pins::{HERE, format_pin, list_local_volumes},
     storage::{SAVED_LABEL, SEPARATOR, read_paths},
     writers::{describe_source, describe_sources, is_one_off, is_stopped},
 };
@@ -69,6 +70,14 @@ pub(super) fn judge_unkept(
                     service: name.clone(),
                 },
             ));
+        }
+        let has_volumes = !list_local_volumes(&service.spec).is_empty();
+        if has_backups
+            && has_volumes
+            && DumpRule::read(&service.spec).is_some_and(|rule| !rule.may_pause())
+        {
+            let text = format!("the backups have the dump of {name}, but not its files");
+            readings.push(report_problem("", text, Advice::SaveFiles(name.clone())));
         }
         let deleted = inventory.list_deleted(service).into_iter();
         for (source, node) in deleted.filter(|_| !is_restoring && !is_stopped(&service.spec)) {

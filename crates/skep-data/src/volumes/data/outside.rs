@@ -14,7 +14,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::VolumeFiles;
+use super::{VolumeFiles, find_free_name};
 use crate::volumes::{DataKind, classify_volume, list_of_engine};
 
 /// Prints the path `$1` without links, the mount points of that path and of `$2`, and whether the path exists.
@@ -139,10 +139,7 @@ impl VolumeFiles {
     }
 
     /// Returns the paths that hold its earlier files. A volume in the engine's directory has none.
-    ///
-    /// # Errors
-    /// [`ClusterError::Guest`].
-    pub async fn list_earlier_paths(
+    pub(super) async fn list_earlier_paths(
         &self,
         cancel: &CancellationToken,
     ) -> Result<BTreeSet<String>, ClusterError> {
@@ -158,8 +155,11 @@ impl VolumeFiles {
         existing: &BTreeSet<String>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        let added = &self.list_earlier_paths(context.cancel).await? - existing;
-        let Some(old) = added.first() else { return Ok(()) };
+        let Some(outside) = &self.outside else { return Ok(()) };
+        let old = &find_free_name(&outside.name_aside("old"), existing);
+        if !self.list_earlier_paths(context.cancel).await?.contains(old) {
+            return Ok(());
+        }
         self.check_unused(context.cancel).await?;
         self.replace_outside(old, "restored", context.ended_by(&CancellationToken::new())).await
     }

@@ -193,8 +193,10 @@ fn describe_container(launch: Launch, uuid: &str) -> ContainerCreateBody {
     ContainerCreateBody {
         image: Some(launch.image),
         entrypoint: Some(launch.command),
-        // restic would take the lock of another container with the same host name for stale.
-        hostname: Some(format!("skep-{uuid}")),
+        hostname: launch.hostname.map(|name| match name.ends_with('-') {
+            true => format!("{name}{uuid:.8}"),
+            false => name,
+        }),
         user: Some("0".into()),
         env: Some(vec!["TINI_KILL_PROCESS_GROUP=1".into()]),
         labels: Some(labels.into()),

@@ -1,0 +1,179 @@
+//! A whole restore that is killed at each step, or whose dump fails. A colleague, who only has the marks of the hosts, then
+//! deploys and restores. The invariants:
+//!
+//! - Once anything has changed, a deployment is refused until the restore ends.
+//! - The colleague's restore needs no `--force`, and brings all data back.
+//! - After that, no restore rewinds the cluster without `--force`.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use skep_cluster::{
+    ClusterError, ClusterSpec,
+    backup::Backup,
+    backups::{Repository, Restic, Selector},
+    change,
+    error::RecoveryError,
+    plan::plan,
+    recovery::is_restoring,
+};
+
+use crate::{
+    history::Command,
+    losses::{Loss, block_on, read_stride},
+    planned::Runner,
+    player::kill_after,
+    site::Site,
+    volumes::Log,
+};
+
+impl Site {
+    /// Returns two nodes with databases, and the volumes in their backup.
+    async fn with_backup() -> (Self, BTreeMap<String, Log>) {
+        let site = Box::pin(Self::with_databases(&Loss::new(1, 1, &[]))).await;
+        let saved = site.player.bench.world.take_off_site_backup();
+        site.settle().await;
+        (site, saved)
+    }
+
+    async fn replace_all_machines(&self) {
+        for command in [Command::Down, Command::Up { managers: 1, workers: 1 }] {
+            Box::pin(self.player.run_command(&command, true, &self.cancel)).await.unwrap();
+        }
+    }
+
+    async fn restore(&self, force: bool, uses_dumps: bool) -> Result<(), ClusterError> {
+        let context = self.player.context(&self.cancel);
+        let cluster = self.open();
+        let repository = Repository::new("/backups", "restic@sha256:0", &[]);
+        let restic = Restic::connect_to_any(&repository, &cluster, context).await?;
+        let mut backup =
+            Box::pin(Backup::fetch(&restic, &Selector::Newest, false, context)).await?;
+        if uses_dumps {
+            backup.use_dumps()?;
+        }
+        let backup = Arc::new(backup);
+        let change = change::restore_swarm(&cluster, &backup, force, context);
+        for (text, _) in change.plan().await?.steps {
+            let text = text.replace("~ empty volume", "~ restore volume");
+            self.player.bench.world.with_ledger(|ledger| ledger.note_told(&text));
+        }
+        Box::pin(change.execute()).await
+    }
+
+    async fn plan_deployment(&self) -> Result<(), ClusterError> {
+        let context = self.player.context(&self.cancel);
+        let home = &self.player.bench.home;
+        Box::pin(plan(home, &self.player.name, &ClusterSpec::default(), context)).await.map(drop)
+    }
+
+    fn break_restore_command(&self, is_broken: bool) {
+        let worker = &"worker1".parse().unwrap();
+        self.player
+            .bench
+            .world
+            .damage(worker, |guest| guest.volumes.has_broken_restore = is_broken);
+    }
+
+    async fn has_data(&self, wanted: &BTreeMap<String, Log>) -> bool {
+        let used = self.read_used().await;
+        wanted.iter().all(|(name, log)| used.get(name).is_some_and(|own| own.1.starts_with(log)))
+    }
+}
+
+/// Returns whether the kill has come before the end.
+async fn play_kill(steps: usize, uses_dumps: bool) -> bool {
+    let (site, saved) = Box::pin(Site::with_backup()).await;
+    Box::pin(site.replace_all_machines()).await;
+    let ended = kill_after(steps, Box::pin(site.restore(false, uses_dumps))).await;
+    let is_killed = ended.transpose().unwrap().is_none();
+    let cluster = site.open();
+    let layout = cluster.home().layout().cluster(&site.player.name);
+    skep_store::file::remove(&layout.directory().join("recovery.tar.gz")).unwrap();
+    site.settle().await;
+    let is_untouched = site.player.bench.world.list_volumes().is_empty();
+    if is_restoring(&cluster) {
+        assert!(site.plan_deployment().await.is_err(), "{steps}");
+    }
+    if is_restoring(&cluster) || is_untouched {
+        let restored = Box::pin(site.restore(false, uses_dumps)).await;
+        restored.unwrap_or_else(|error| panic!("{steps}: {error:?}"));
+    }
+    assert!(site.has_data(&saved).await, "{steps}");
+    site.plan_deployment().await.unwrap_or_else(|error| panic!("{steps}: {error:?}"));
+    let again = Box::pin(site.restore(false, uses_dumps)).await;
+    assert!(
+        matches!(again, Err(ClusterError::Recovery(RecoveryError::SwarmRuns { .. }))),
+        "{steps}"
+    );
+    is_killed
+}
+
+#[test]
+fn a_colleague_finishes_a_killed_restore_and_deploys_nothing_until_then() {
+    let stride = read_stride().div_ceil(3);
+    for uses_dumps in [false, true] {
+        let kills =
+            (1..).step_by(stride).take_while(|steps| block_on(play_kill(*steps, uses_dumps)));
+        assert!(kills.count() > 10);
+    }
+}
+
+#[test]
+fn a_failed_dump_returns_a_running_swarm_to_its_state_and_its_data() {
+    block_on(async {
+        let (site, _) = Box::pin(Site::with_backup()).await;
+        let secret = &serde_json::json!({"Name": "newer"});
+        let manager = site.connect().await.manager;
+        manager.post_json("/secrets/create", &[], secret, &site.cancel).await.unwrap();
+        let used = site.read_used().await.into_iter();
+        let before = used.map(|(name, (_, log))| (name, log)).collect();
+        site.break_restore_command(true);
+        let failed = Box::pin(site.restore(true, true)).await;
+        assert!(matches!(failed, Err(ClusterError::RestoreCommand { .. })), "{failed:?}");
+        assert!(site.has_data(&before).await);
+        let manager = site.connect().await.manager;
+        let secrets: serde_json::Value =
+            manager.get_json("/secrets", &[], &site.cancel).await.unwrap();
+        assert_eq!(secrets[0]["Spec"]["Name"], "newer");
+        site.plan_deployment().await.unwrap();
+    });
+}
+
+#[test]
+fn after_a_failed_dump_on_new_machines_the_service_waits_for_its_data() {
+    for way_out in ["files", "correction", "abandon"] {
+        block_on(async {
+            let (site, saved) = Box::pin(Site::with_backup()).await;
+            Box::pin(site.replace_all_machines()).await;
+            site.break_restore_command(true);
+            Box::pin(site.restore(false, true)).await.unwrap_err();
+            site.plan_deployment().await.unwrap_err();
+            assert_eq!(Vec::from_iter(site.read_used().await.into_keys()), ["manager1_data"]);
+            site.break_restore_command(way_out == "files");
+            if way_out == "abandon" {
+                let context = site.player.context(&site.cancel);
+                let runner = Runner { player: &site.player, context, is_undisturbed: false };
+                Box::pin(site.player.recover(false, runner)).await.unwrap();
+                assert_eq!(Vec::from_iter(site.read_used().await.into_keys()), ["manager1_data"]);
+                assert!(!site.player.bench.world.list_volumes().contains("worker1:worker1_data"));
+            } else {
+                Box::pin(site.restore(false, way_out == "correction")).await.unwrap();
+                assert!(site.has_data(&saved).await, "{way_out}");
+            }
+            assert!(!is_restoring(&site.open()));
+        });
+    }
+}
+
+#[test]
+fn an_incomplete_backup_takes_the_missing_volume_from_an_earlier_one() {
+    block_on(async {
+        let (site, mut saved) = Box::pin(Site::with_backup()).await;
+        site.lose("worker1");
+        site.settle().await;
+        saved.extend(site.player.bench.world.take_off_site_backup());
+        Box::pin(site.replace_all_machines()).await;
+        Box::pin(site.restore(false, false)).await.unwrap();
+        assert!(site.has_data(&saved).await);
+    });
+}

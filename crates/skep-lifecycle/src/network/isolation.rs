@@ -1,0 +1,138 @@
+//! Keeps the containers of a restored copy from the world, because they have the secrets of the original.
+//!
+//! The rules drop what a container sends through its machine to another network, unless it is a reply. Overlay networks
+//! and the engine's pulls do not pass there. A [clone](crate::snapshots::clones) needs no rules: its driver isolates it.
+
+use futures_util::future::try_join_all;
+use skep_access::{Cluster, ClusterError, MachineRecord, store::marks};
+use skep_context::Context;
+use skep_guest::{Command, Guest};
+use skep_node::OWN_STACKS;
+use skep_service::{Services, stack::NAMESPACE_LABEL};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    firewall::{INSTALL, REMOVE},
+    rules::{SCRIPT, SWARM_BRIDGE},
+};
+
+const NAME: &str = "skep-isolation";
+
+/// The engine's bridges. `*` stands for the rest of a name.
+const BRIDGES: [&str; 3] = ["docker0", SWARM_BRIDGE, "br-*"];
+
+fn write_script() -> String {
+    let nftables = BRIDGES.map(|name| format!("    oifname \"{name}\" accept\n")).concat()
+        + &BRIDGES.map(|name| format!("    iifname \"{name}\" drop\n")).concat();
+    let bridges = BRIDGES.map(|name| name.replace('*', "+"));
+    let iptables = bridges.iter().map(|name| format!("-A ISOLATION-FORWARD -o {name} -j RETURN\n"));
+    let drops = bridges.iter().map(|name| format!("-A ISOLATION-FORWARD -i {name} -j DROP\n"));
+    let iptables = String::from_iter(iptables.chain(drops));
+    format!(
+        "#!/bin/sh
+NAME={NAME} TABLE=skep_isolation CHAIN=ISOLATION
+NFTABLES='table inet skep_isolation {{
+  chain outgoing {{
+    type filter hook forward priority -150; policy accept;
+    ct direction reply accept
+{nftables}  }}
+}}'
+IPV4='-A ISOLATION-FORWARD -m conntrack --ctdir REPLY -j RETURN
+{iptables}'
+IPV6=$IPV4
+{SCRIPT}"
+    )
+}
+
+/// Isolates the nodes of a cluster that gets a copy of the `swarm` with this ID. With `None`, ends their isolation.
+///
+/// # Errors
+/// If a node does not respond, or refuses the rules.
+pub async fn set_isolation(
+    cluster: &Cluster,
+    swarm: Option<&str>,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let record = cluster.record();
+    let mark = marks::isolation(cluster.home(), &record.name);
+    if swarm.is_none() && !mark.is_set() {
+        return Ok(());
+    }
+    swarm.map(|swarm| mark.set(marks::Isolated { swarm: swarm.into() })).transpose()?;
+    let is_present = |one: &&MachineRecord| !marks::gone(&cluster.files(&one.name)).is_set();
+    let nodes = record.machines.iter().filter(|one| one.role.is_some()).filter(is_present);
+    let each = nodes.map(|machine| async move {
+        match swarm {
+            Some(_) => keep_isolated(cluster, machine, context.cancel).await,
+            None => {
+                remove_rules(&cluster.guest(machine, context.cancel).await?, context.cancel).await
+            }
+        }
+    });
+    try_join_all(Vec::from_iter(each)).await?;
+    if swarm.is_none() {
+        mark.clear()?;
+    }
+    Ok(())
+}
+
+/// Gives a machine the rules if its cluster is isolated. A new or upgraded machine needs them before its first task.
+///
+/// # Errors
+/// As [`set_isolation`].
+pub async fn keep_isolated(
+    cluster: &Cluster,
+    machine: &MachineRecord,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    if !marks::isolation(cluster.home(), &cluster.record().name).is_set() {
+        return Ok(());
+    }
+    let script = write_script();
+    let install =
+        Command::script("isolating the copy", INSTALL).args([&script.len().to_string(), NAME]);
+    let guest = Box::pin(cluster.guest(machine, cancel)).await?;
+    Ok(guest.run(&install.stdin(script).as_root(), cancel).await.map(drop)?)
+}
+
+/// Removes the rules of a machine, if it has any.
+pub(crate) async fn remove_rules(
+    guest: &Guest,
+    cancel: &CancellationToken,
+) -> Result<(), ClusterError> {
+    let remove = Command::script("ending the isolation", REMOVE).arg(NAME);
+    Ok(guest.run(&remove.as_root(), cancel).await.map(drop)?)
+}
+
+/// Removes the user's services on the network of their hosts, because no rule can tell their traffic from the engine's.
+///
+/// # Errors
+/// If the manager does not respond.
+pub async fn remove_host_services(
+    client: &Services,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
+    let networks: Vec<serde_json::Value> =
+        client.engine().get_json("/networks", &[], cancel).await?;
+    for service in client.list(cancel).await? {
+        let is_own = service
+            .spec
+            .labels
+            .get(NAMESPACE_LABEL)
+            .is_some_and(|stack| OWN_STACKS.contains(&&**stack));
+        let details = client.inspect(&service.id, cancel).await?;
+        let mut targets =
+            details["Spec"]["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
+        // The engine lists the swarm's network `host` with another ID, and all overlay networks with their own.
+        let is_overlay =
+            |id| networks.iter().any(|one| one["Id"] == id && one["Driver"] == "overlay");
+        if !is_own && targets.any(|one| !is_overlay(one["Target"].clone())) {
+            client.remove(&service.id, cancel).await?;
+            let text =
+                format!("this copy lacks {}, which uses a network of its host", service.spec.name);
+            context.events.warn("", text);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! The steps of a whole restore that a recovery lacks: its mark, its dumps, and the wait for its services.
+
+use std::collections::BTreeMap;
+
+use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks::Restoring};
+use skep_context::Context;
+use skep_data::volumes::label_node;
+use skep_model::MachineName;
+use skep_node::backup::records::SavedDump;
+use skep_service::{
+    pins::{HERE, format_pin},
+    routes::is_entrance_volume,
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    AwaitedServices, Backup, DumpLoad, DumpStore, Storage, schedules::release_holds,
+    with_services_timeout,
+};
+use crate::{
+    restore_mark::{self, is_held},
+    swarm::{Recovery, Source},
+};
+
+impl Backup {
+    /// Sets the mark of a whole restore on the `machines` that replace the backup's nodes.
+    pub(crate) async fn begin_restore(
+        &self,
+        cluster: &Cluster,
+        machines: &BTreeMap<String, MachineName>,
+        cancel: &CancellationToken,
+    ) -> Result<(), ClusterError> {
+        let loaded = Vec::from_iter(self.manifest.list_loaded_dumps());
+        let dumps = loaded.iter().map(|dump| dump.service.clone()).collect();
+        let restoring = Restoring { backup: self.path.clone(), dumps, ..Restoring::default() };
+        let mut volumes = Vec::new();
+        for dump in loaded {
+            let Some(machine) = machines.get(&dump.node) else { continue };
+            volumes.extend(dump.volumes.iter().map(|name| (machine.as_str(), name.as_str())));
+        }
+        restore_mark::begin(cluster, restoring, volumes, None, cancel).await?;
+        // The earlier data cannot get the name of another volume in the backup.
+        restore_mark::update(cluster, |mark| {
+            for earlier in &mut mark.volumes {
+                let own = self
+                    .manifest
+                    .volumes
+                    .iter()
+                    .filter(|one| machines.get(&one.node) == Some(&earlier.machine));
+                earlier.existing.extend(own.map(|one| one.name.clone()));
+            }
+        })
+        .await
+    }
+
+    /// Loads the dumps that a `recovery` has left, ends the restore, and waits for the services that were running.
+    ///
+    /// # Errors
+    /// Those of a dump, after which the restore is unfinished; [`ClusterError::SeveralNotConverged`].
+    pub async fn resume_services(
+        &self,
+        cluster: &Cluster,
+        recovery: &Recovery,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let context = with_services_timeout(context);
+        let access = SwarmAccess::of_cluster(cluster, context.cancel).await?;
+        Box::pin(self.continue_backups(&access, self.is_copy_in(cluster), context)).await?;
+        let counts = self.list_services().map(|all| {
+            all.into_iter().map(|service| (service.name, service.running_tasks)).collect()
+        });
+        let awaited = AwaitedServices::start(&access, counts, context).await?;
+        Box::pin(awaited.await_new_tasks(&access, context)).await?;
+        // One bad dump must not keep the other services from their data.
+        let mut loaded = Ok(());
+        for dump in &self.manifest.dumps {
+            loaded = loaded
+                .and(Box::pin(self.load_dump(cluster, &access, dump, recovery, context)).await);
+        }
+        loaded?;
+        release_holds(&access, context.cancel).await?;
+        restore_mark::store(cluster, None).await?;
+        Box::pin(awaited.converge(&access, context)).await?;
+        if self.manifest.volumes.iter().any(|one| is_entrance_volume(&one.name) && !one.dumped) {
+            Box::pin(awaited.request_routes(&access, context)).await?;
+        }
+        Ok(())
+    }
+
+    async fn load_dump(
+        &self,
+        cluster: &Cluster,
+        access: &SwarmAccess,
+        dump: &SavedDump,
+        recovery: &Recovery,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let service = &dump.service;
+        let machine = &find_machine(access, dump, recovery)?;
+        if !recovery.dumps.contains(service) {
+            // An interrupted run may have loaded it, and not have started its service.
+            let mut held = dump.volumes.clone();
+            held.retain(|volume| is_held(&access.nodes, volume));
+            if !held.is_empty() && !matches!(recovery.source, Source::Backup(..)) {
+                let node = &access.find_node(machine)?.id;
+                label_node(&access.manager, node, &held, Some(HERE), context.cancel).await?;
+            }
+            return Ok(());
+        }
+        let store = match &self.storage {
+            Storage::File(file) => DumpStore::File(file),
+            Storage::Repository(index) => DumpStore::Repository(index),
+        };
+        let correction = recovery.corrections.get(service);
+        let load = DumpLoad {
+            cluster,
+            access,
+            store,
+            dump,
+            service,
+            machine,
+            correction,
+            requested: None,
+        };
+        let note_loaded = || {
+            restore_mark::update(cluster, |mark| {
+                mark.dumps.remove(service);
+                mark.volumes.retain(|one| !dump.volumes.contains(&one.name));
+            })
+        };
+        let filling = Box::pin(load.fill(context)).await?;
+        // Once its service runs, another run must not empty the volumes again.
+        if !filling.needs_task {
+            note_loaded().await?;
+        }
+        Box::pin(load.start(&filling, context)).await?;
+        note_loaded().await
+    }
+}
+
+/// Returns the machine that has the pin of a dump's volumes, or else the one that replaces its node.
+fn find_machine(
+    access: &SwarmAccess,
+    dump: &SavedDump,
+    recovery: &Recovery,
+) -> Result<String, ClusterError> {
+    let pinned = access.nodes.iter().find(|node| {
+        dump.volumes.iter().any(|volume| node.labels.contains_key(&format_pin(volume)))
+    });
+    let successor = match &recovery.source {
+        Source::Backup(_, Some(machines)) => machines.get(&dump.node).map(|name| name.as_str()),
+        _ => None,
+    };
+    let names = [successor, pinned.map(|node| node.id.as_str()), Some(&dump.node)];
+    let found = names.into_iter().flatten().find_map(|name| access.find_node(name).ok());
+    Ok(found.map_or_else(|| access.find_node(recovery.manager.as_str()), Ok)?.name.clone())
+}
