@@ -10,11 +10,12 @@ use std::collections::BTreeSet;
 use skep_access::{
     Cluster, ClusterError,
     connect::nodes::SwarmAccess,
-    store::marks::{self, EarlierData, Mark, Restoring},
+    store::marks::{self, EarlierData, Mark, RestoreScope, Restoring},
     team::publish_state,
 };
 use skep_context::Context;
 use skep_data::volumes::{VolumeFiles, label_node};
+use skep_deploy::backups::VolumeRecord;
 use skep_service::{
     pins::{HERE, MOVING, format_pin, group_volumes},
     writers::describe_source,
@@ -75,7 +76,11 @@ pub(crate) async fn begin(
     nodes: Option<&[Node]>,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    restoring.volumes = load(cluster)?.map_or(Vec::new(), |unfinished| unfinished.volumes);
+    let unfinished = load(cluster)?.unwrap_or_default();
+    restoring.volumes = unfinished.volumes;
+    if restoring.scope == RestoreScope::Volumes {
+        restoring.named.extend(unfinished.named);
+    }
     // Its services have run since, so the volume has newer data than the mark knows.
     restoring.volumes.retain(|one| nodes.is_none_or(|nodes| is_held(nodes, &one.name)));
     for (machine, name) in volumes {
@@ -96,6 +101,38 @@ pub(crate) async fn begin(
         });
     }
     store(cluster, Some(restoring)).await
+}
+
+/// Returns what the mark says about a volume.
+pub(crate) fn find_earlier(
+    cluster: &Cluster,
+    machine: &str,
+    name: &str,
+) -> Result<Option<EarlierData>, ClusterError> {
+    let mut volumes = load(cluster)?.unwrap_or_default().volumes.into_iter();
+    Ok(volumes.find(|one| one.machine.as_str() == machine && one.name == name))
+}
+
+/// Gives a volume its staged files, once its services have stopped. What a killed run has left there is not the earlier
+/// data, so this first takes that run back.
+pub(crate) async fn replace_files(
+    cluster: &Cluster,
+    machine: &str,
+    saved: &VolumeRecord,
+    files: &VolumeFiles,
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let replace = async {
+        files.await_unused(context).await?;
+        if let Some(earlier) =
+            find_earlier(cluster, machine, &saved.name)?.filter(|one| one.has_files)
+        {
+            files.undo_commit(&earlier.existing, context).await?;
+        }
+        files.commit(&saved.labels, context).await
+    };
+    let step = context.events.step(machine, format!("restoring {}", describe_source(&saved.name)));
+    step.end_with(Box::pin(replace).await)
 }
 
 /// Gives `volumes` their earlier data, and then lets their services start. Without such data, the services wait for their

@@ -30,7 +30,12 @@ pub enum RecoveryError {
     Interrupted { backup: Option<PathBuf> },
     /// `volumes` are those of a restore of single volumes.
     #[error("the restore of backup {} is unfinished", .backup.display())]
-    RestoreUnfinished { backup: PathBuf, is_data_only: bool, volumes: Vec<String> },
+    RestoreUnfinished {
+        backup: PathBuf,
+        is_data_only: bool,
+        uses_dumps: bool,
+        volumes: Vec<String>,
+    },
     #[error("the swarm's recovery was interrupted, and {manager} has started another swarm since")]
     OtherSwarm { manager: MachineName },
     #[error(

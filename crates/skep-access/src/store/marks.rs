@@ -218,6 +218,12 @@ pub struct Restoring {
     pub backup: PathBuf,
     #[serde(default)]
     pub scope: RestoreScope,
+    /// The volumes that the user has named.
+    #[serde(default)]
+    pub named: BTreeSet<String>,
+    /// Whether the user has asked for the dumps.
+    #[serde(default)]
+    pub uses_dumps: bool,
     /// Whether the swarm has restarted from the backup, or has lost its data to that of the backup.
     #[serde(default)]
     pub has_replaced: bool,
@@ -265,10 +271,10 @@ pub fn restore(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
 /// [`RecoveryError::RestoreUnfinished`].
 pub fn check_restored(cluster: &Cluster) -> Result<(), ClusterError> {
     let Some(mark) = restore(cluster.home(), &cluster.record().name).get()? else { return Ok(()) };
-    let named = mark.volumes.into_iter().filter(|_| mark.scope == RestoreScope::Volumes);
-    let volumes = named.map(|one| one.name).collect();
-    let is_data_only = mark.scope == RestoreScope::Data;
-    Err(RecoveryError::RestoreUnfinished { backup: mark.backup, is_data_only, volumes }.into())
+    let Restoring { backup, scope, named, uses_dumps, .. } = mark;
+    let is_data_only = scope == RestoreScope::Data;
+    let volumes = Vec::from_iter(named);
+    Err(RecoveryError::RestoreUnfinished { backup, is_data_only, uses_dumps, volumes }.into())
 }
 
 /// The first form of [`restore`], which only has the backup. The hosts never get it, so it only counts while the swarm

@@ -24,7 +24,7 @@ const ANNOUNCEMENTS: [&str; 7] = [
     "+ keep new volume #",
     "no machine has data of volume #",
     "without the data of volume #",
-    "the backup's data of #",
+    "what the restore had written to #",
 ];
 
 #[derive(Default)]

@@ -284,7 +284,14 @@ impl PinPlanner<'_> {
         for (source, label) in group.volumes.iter().zip(&labels) {
             let mut single = group.clone();
             single.volumes = [source.clone()].into();
-            if inventory.locate(&single, &self.nodes).is_ok_and(|holders| holders.is_empty()) {
+            // The history of tasks names their node even after the volume and its label are gone.
+            let is_gone = label.is_none()
+                && !is_path(source)
+                && !inventory.has_data(source)
+                && inventory.silent.iter().all(|silent| silent.id != node.id);
+            if is_gone
+                || inventory.locate(&single, &self.nodes).is_ok_and(|holders| holders.is_empty())
+            {
                 lacking.insert(source.clone());
             }
             let Some(path) = inventory.find_missing_directory(source, &node.id) else { continue };

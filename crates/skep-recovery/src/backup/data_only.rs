@@ -250,8 +250,13 @@ impl DataRestoration {
         let unfinished = restore_mark::load(cluster)?;
         let has_replaced = is_unfinished(cluster, &self.backup, access)?;
         let backup = self.backup.path.clone();
-        let mark =
-            Restoring { backup, scope: RestoreScope::Data, has_replaced, ..Restoring::default() };
+        let mark = Restoring {
+            backup,
+            scope: RestoreScope::Data,
+            has_replaced,
+            uses_dumps: self.index.uses_dumps,
+            ..Restoring::default()
+        };
         let volumes = self.parts.iter().map(|one| (&*one.node, &*one.saved.name)).collect();
         Box::pin(restore_mark::begin(cluster, mark, volumes, Some(&access.nodes), cancel)).await?;
         let staged = Box::pin(self.stage_volumes(cluster, context)).await;
@@ -263,7 +268,7 @@ impl DataRestoration {
         let isolated = self.is_isolated.then_some(&*self.backup.manifest.swarm);
         Box::pin(set_isolation(cluster, isolated, context)).await?;
         restore_mark::update(cluster, |mark| mark.has_replaced = true).await?;
-        let replaced = Box::pin(self.replace_volumes(access, staged, context)).await;
+        let replaced = Box::pin(self.replace_volumes(cluster, access, staged, context)).await;
         Box::pin(self.go_back_on_error(cluster, replaced, context)).await
     }
 
@@ -304,6 +309,7 @@ impl DataRestoration {
 
     async fn replace_volumes(
         &self,
+        cluster: &Cluster,
         access: &SwarmAccess,
         staged: Vec<VolumeFiles>,
         context: Context<'_>,
@@ -317,12 +323,7 @@ impl DataRestoration {
         let pinned = self.parts.iter().filter(|one| one.is_pinned).map(|one| &one.saved.name);
         pin_services(access, &Vec::from_iter(pinned), cancel).await?;
         for (PlacedVolume { saved, node, .. }, files) in self.parts.iter().zip(staged) {
-            let replace = async {
-                files.await_unused(context).await?;
-                files.commit(&saved.labels, context).await
-            };
-            let step = context.events.step(node, format!("restoring volume {}", saved.name));
-            step.end_with(replace.await)?;
+            restore_mark::replace_files(cluster, node, saved, &files, context).await?;
         }
         Ok(())
     }

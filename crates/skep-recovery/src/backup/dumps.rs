@@ -58,6 +58,8 @@ pub(crate) struct DumpLoad<'a> {
 pub(crate) struct Filling {
     /// The volumes whose pins keep the service stopped.
     held: BTreeSet<String>,
+    /// The volumes to which the dump has written.
+    pub(super) filled: BTreeSet<String>,
     /// The volumes for which the backup has no data.
     pub(crate) lacking: BTreeSet<String>,
     /// Whether the service must still load the dump in its own task.
@@ -103,6 +105,7 @@ impl DumpLoad<'_> {
         for (name, (files, before)) in &volumes {
             if !self.dump.is_addition && files.take_fingerprint(cancel).await? != *before {
                 filling.needs_task = false;
+                filling.filled.insert(name.clone());
             } else if !Box::pin(self.refill(name, files, context)).await? {
                 filling.lacking.insert(name.clone());
             }
@@ -149,6 +152,10 @@ impl DumpLoad<'_> {
             let files = VolumeFiles::of_machine(self.cluster, machine, name, cancel).await?;
             let files = files.shared_with(&global);
             files.await_unused(context).await?;
+            // The restore has set the earlier data of such a volume aside already.
+            if restore_mark::find_earlier(self.cluster, self.machine, name)?.is_some() {
+                files.undo_first_commit(true, context).await?;
+            }
             if files.has_files(cancel).await? {
                 files.stage(EMPTY_ARCHIVE, "", cancel).await?;
                 files.commit(&serde_json::Value::Null, context).await?;
@@ -207,10 +214,8 @@ impl DumpLoad<'_> {
             let text = format!("the dump of {service} has not filled volume {name}, {result}");
             context.events.warn(machine, text);
         };
-        let marked = restore_mark::load(cluster)?.map_or(Vec::new(), |mark| mark.volumes);
-        let earlier = marked
-            .iter()
-            .find(|one| one.machine == record.name && one.name == name && one.has_files);
+        let earlier =
+            restore_mark::find_earlier(cluster, machine, name)?.filter(|one| one.has_files);
         let is_spared = earlier.is_some() && self.requested.is_some_and(|all| !all.contains(name));
         let is_staged = match self.store {
             _ if is_spared => false,

@@ -49,6 +49,8 @@ pub(crate) struct Index {
     pub(crate) volumes: Vec<VolumeRecord>,
     /// Whether the restored swarm is a copy.
     pub(crate) is_for_copy: bool,
+    /// Whether the user has asked for the dumps.
+    pub(super) uses_dumps: bool,
     /// What the run has failed to save.
     pub(crate) errors: Vec<String>,
     /// It lacks the dumps, and the volumes, whose pins only the state has.
@@ -85,6 +87,7 @@ impl Index {
             id: String::new(),
             volumes: Vec::new(),
             is_for_copy: false,
+            uses_dumps: false,
             errors: Vec::new(),
             manifest: Manifest::default(),
             state: String::new(),
@@ -149,6 +152,7 @@ impl Index {
 
     /// Lets a restore load all dumps, instead of taking the files of their volumes.
     pub(crate) fn use_dumps(&mut self) {
+        self.uses_dumps = true;
         for IndexedDump { dump, .. } in self.dumps.values_mut() {
             dump.is_addition = false;
             let is_own =

@@ -22,7 +22,7 @@ use skep_service::{
     pins::{HERE, MOVING, VolumeGroup, is_pinned, list_local_volumes, uses_volume},
     placement::meets_constraints,
     stand_in::is_stand_in,
-    writers::{describe_source, name_kind},
+    writers::{describe_sources, name_kind},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -280,12 +280,18 @@ impl VolumeRestoration {
         let access = &SwarmAccess::of_cluster(cluster, context.cancel).await?;
         let staged = Box::pin(self.stage_volumes(cluster, context)).await?;
         let backup = self.index.name().into();
-        let mark = Restoring { backup, scope: RestoreScope::Volumes, ..Restoring::default() };
+        let mark = Restoring {
+            backup,
+            scope: RestoreScope::Volumes,
+            named: self.requested.clone(),
+            uses_dumps: self.index.uses_dumps,
+            ..Restoring::default()
+        };
         let volumes = staged.iter().map(|one| (one.node, &*one.record.name)).collect();
         Box::pin(restore_mark::begin(cluster, mark, volumes, Some(&access.nodes), context.cancel))
             .await?;
         let loads = self.list_loads(cluster, access);
-        let replaced = Box::pin(self.replace_data(access, &staged, &loads, context)).await;
+        let replaced = Box::pin(self.replace_data(cluster, access, &staged, &loads, context)).await;
         let ended = Box::pin(self.end(cluster, access, replaced.is_ok(), context)).await;
         let started = async {
             let mut ids = ended?;
@@ -340,6 +346,7 @@ impl VolumeRestoration {
     /// Stops the services, and gives all volumes their data.
     async fn replace_data(
         &self,
+        cluster: &Cluster,
         access: &SwarmAccess,
         staged: &[StagedVolume<'_>],
         loads: &[DumpLoad<'_>],
@@ -371,8 +378,23 @@ impl VolumeRestoration {
         client.pin_volumes(&self.group, cancel).await?;
         // Swarm stops the services while no node has their pin, as during a move.
         set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
-        Box::pin(replace_volumes(staged, context)).await?;
+        for StagedVolume { node, record, files } in staged {
+            restore_mark::replace_files(cluster, node, record, files, context).await?;
+        }
         let fillings = Box::pin(fill_all(loads, context)).await?;
+        for (load, filling) in loads.iter().zip(&fillings) {
+            if !filling.filled.is_empty()
+                && filling.filled.is_disjoint(&self.requested)
+                && filling.lacking.is_disjoint(&self.requested)
+            {
+                let filled = describe_sources(&filling.filled);
+                let text = format!("the dump of {} only fills {filled}", load.service);
+                return Err(ClusterError::refusal(
+                    text,
+                    "name that volume too, or leave out --dump",
+                ));
+            }
+        }
         let mut lacking = fillings.iter().flat_map(|filling| &filling.lacking);
         match lacking.find(|name| self.requested.contains(*name)) {
             Some(name) => Err(ClusterError::refusal(
@@ -402,6 +424,7 @@ impl VolumeRestoration {
             places.iter().any(|place| place.name == one.name && place.node == one.machine.as_str())
         };
         let own = Vec::from_iter(mark.volumes.extract_if(.., is_own));
+        mark.named.retain(|name| own.iter().all(|one| one.name != *name));
         if !is_whole {
             Box::pin(restore_mark::go_back(access, &own, context)).await?;
         }
@@ -457,22 +480,6 @@ struct StagedVolume<'a> {
     node: &'a str,
     record: &'a VolumeRecord,
     files: VolumeFiles,
-}
-
-async fn replace_volumes(
-    staged: &[StagedVolume<'_>],
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    for StagedVolume { node, record, files } in staged {
-        let step =
-            context.events.step(*node, format!("restoring {}", describe_source(&record.name)));
-        let replace = async {
-            files.await_unused(context).await?;
-            files.commit(&record.labels, context).await
-        };
-        step.end_with(replace.await)?;
-    }
-    Ok(())
 }
 
 /// Returns the newest selected backup that has all `volumes`.

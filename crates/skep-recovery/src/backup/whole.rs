@@ -32,7 +32,12 @@ impl Backup {
     ) -> Result<(), ClusterError> {
         let loaded = Vec::from_iter(self.manifest.list_loaded_dumps());
         let dumps = loaded.iter().map(|dump| dump.service.clone()).collect();
-        let restoring = Restoring { backup: self.path.clone(), dumps, ..Restoring::default() };
+        let uses_dumps = match &self.storage {
+            Storage::File(file) => loaded.iter().any(|dump| file.has_files_of(&dump.service)),
+            Storage::Repository(index) => index.uses_dumps,
+        };
+        let restoring =
+            Restoring { backup: self.path.clone(), uses_dumps, dumps, ..Restoring::default() };
         let mut volumes = Vec::new();
         for dump in loaded {
             let Some(machine) = machines.get(&dump.node) else { continue };
@@ -74,8 +79,14 @@ impl Backup {
         // One bad dump must not keep the other services from their data.
         let mut loaded = Ok(());
         for dump in &self.manifest.dumps {
-            loaded = loaded
-                .and(Box::pin(self.load_dump(cluster, &access, dump, recovery, context)).await);
+            let result = Box::pin(self.load_dump(cluster, &access, dump, recovery, context)).await;
+            match (&loaded, result) {
+                (Ok(()), result) => loaded = result,
+                (Err(_), Err(error)) if !error.is_cancelled() => {
+                    context.events.warn("", error.to_string())
+                }
+                (Err(_), _) => {}
+            }
         }
         loaded?;
         release_holds(&access, context.cancel).await?;

@@ -141,13 +141,14 @@ pub fn of_recovery(error: &RecoveryError) -> String {
                 quote(&file.to_string_lossy())
             );
         }
-        RecoveryError::RestoreUnfinished { backup, is_data_only, volumes } => {
+        RecoveryError::RestoreUnfinished { backup, is_data_only, uses_dumps, volumes } => {
             let noun = if backup.is_relative() { "backup" } else { "swarm" };
             let backup = quote(&backup.to_string_lossy());
             let mut options = String::from_iter(is_data_only.then_some(" --data-only"));
+            options.extend(uses_dumps.then_some(" --dump"));
             options.extend(volumes.iter().map(|name| format!(" --volume {}", quote(name))));
             return format!(
-                "repeat `skep {noun} restore {backup}{options}` with the same options, or abandon it with `skep swarm recover`"
+                "finish it with `skep {noun} restore {backup}{options}`, or abandon it with `skep swarm recover`"
             );
         }
         RecoveryError::OtherSwarm { manager } => {

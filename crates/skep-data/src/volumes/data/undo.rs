@@ -88,8 +88,9 @@ impl VolumeFiles {
 
     fn warn_of_restored(&self, spare: &str, context: Context<'_>) {
         let name = &self.place.name;
-        let text =
-            format!("the backup's data of {name} stays in volume {spare} until you remove it");
+        let text = format!(
+            "what the restore had written to {name} stays in volume {spare} until you remove it"
+        );
         context.events.warn(&self.place.node, text);
     }
 }
