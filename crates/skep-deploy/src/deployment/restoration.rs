@@ -195,7 +195,8 @@ async fn check_images(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
-        if let Some(image) = step.image() {
+        // An automatic rollback must not depend on a registry, for which this has no login.
+        if let Some(image) = step.image().filter(|image| image.starts_with(NO_REGISTRY)) {
             let role = format!("the image of {} in revision {number}", step.name);
             check_earlier_image(access, image, &role, cancel).await?;
         }
