@@ -15,6 +15,7 @@ mod gaps;
 mod health;
 mod index;
 mod manifest;
+pub(crate) mod restore_mark;
 mod saved_file;
 pub(crate) mod schedules;
 mod services;
@@ -58,6 +59,7 @@ pub(crate) use self::{
     manifest::describe_objects,
     services::AwaitedServices,
     short_names::expand_volume_name,
+    whole::Remainder,
 };
 #[doc(hidden)]
 pub use self::{

@@ -77,7 +77,7 @@ pub async fn check_recovered(
 ) -> Result<(), ClusterError> {
     check_replaced(cluster)?;
     check_interruption(cluster, survey)?;
-    marks::check_restored(cluster)?;
+    marks::check_restored(cluster.home(), &cluster.record().name)?;
     let examination = Examination { cluster, survey, cancel };
     if survey.swarms.iter().all(|swarm| swarm.managers.is_empty()) {
         for (machine, local) in examination.list_members() {
@@ -162,7 +162,7 @@ pub async fn plan_recovery(
     let moved = examination.find_moved(&options.addresses).await?;
     let quorum = examination.find_quorum(&moved);
     // A replacement of machines runs a recovery, too.
-    let restore = crate::restore_mark::load(cluster)?.filter(|_| options.placed.is_none());
+    let restore = crate::backup::restore_mark::load(cluster)?.filter(|_| options.placed.is_none());
     let mut recovery = match (&mark, quorum) {
         (Some(mark), Some(quorum)) => examination.plan_completion(mark, quorum, &moved)?,
         (None, Some((manager, nodes))) => match examination.plan_rejoins(manager, nodes, &moved) {

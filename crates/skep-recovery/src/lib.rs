@@ -38,5 +38,4 @@ pub mod rejoin;
 #[doc(hidden)]
 pub mod replacement;
 mod replacement_mark;
-mod restore_mark;
 pub mod swarm;

@@ -45,9 +45,9 @@ use super::{
     pins::{Corrections, Successors, compare_pins, read_disks},
     redirect::{warn_of_routing_mesh, with_redirected_workers},
 };
-use crate::{
-    backup::{AwaitedServices, Backup, schedules::begin_backup_generation, with_services_timeout},
-    restore_mark,
+use crate::backup::{
+    AwaitedServices, Backup, Remainder, restore_mark, schedules::begin_backup_generation,
+    with_services_timeout,
 };
 
 /// A worker tries each lost manager before it finds the remaining one.
@@ -350,6 +350,26 @@ impl Recovery {
         });
         let restarted = restarted.await;
         step.end_with(restarted)
+    }
+
+    /// Loads the dumps of a restoration, ends it, and waits for the services of its `backup`.
+    ///
+    /// # Errors
+    /// Those of a dump, after which the restore is unfinished; [`ClusterError::SeveralNotConverged`].
+    pub async fn resume_services(
+        &self,
+        backup: &Backup,
+        cluster: &Cluster,
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        let machines = match &self.source {
+            Source::Backup(_, machines) => machines.as_ref(),
+            _ => None,
+        };
+        let Self { dumps, corrections, manager, .. } = self;
+        backup
+            .resume_services(cluster, &Remainder { dumps, corrections, machines, manager }, context)
+            .await
     }
 
     /// Waits for the services that ran in the state from which the swarm has restarted.

@@ -22,7 +22,7 @@
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | `replacement` | machines are being replaced, with the place and the source of each volume | `recovery::replacement` |
-//! | [`restore`] | a backup is being restored, with the earlier data of its volumes | `recovery::restore_mark` |
+//! | [`restore`] | a backup is being restored, with the earlier data of its volumes | `backup::restore_mark` |
 //! | [`restoration`] | the cluster was restored and has not run since | `snapshots` |
 //! | `sources` | the project, the commit and the person that each stack is from; it stays | `ownership` |
 //! | [`upgrade`] | the machine may be off or have its new system, and services may be held | `upgrade::node` |
@@ -48,7 +48,7 @@ use skep_store::{
 };
 use skep_swarm::{Availability, NodeId};
 
-use crate::{Cluster, ClusterError, ClusterRecord, Home, error::RecoveryError};
+use crate::{ClusterError, ClusterRecord, Home, error::RecoveryError};
 
 /// The newest schema of the files.
 const SCHEMA: u64 = 1;
@@ -269,8 +269,8 @@ pub fn restore(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
 ///
 /// # Errors
 /// [`RecoveryError::RestoreUnfinished`].
-pub fn check_restored(cluster: &Cluster) -> Result<(), ClusterError> {
-    let Some(mark) = restore(cluster.home(), &cluster.record().name).get()? else { return Ok(()) };
+pub fn check_restored(home: &Home, cluster: &ClusterName) -> Result<(), ClusterError> {
+    let Some(mark) = restore(home, cluster).get()? else { return Ok(()) };
     let Restoring { backup, scope, named, uses_dumps, .. } = mark;
     let is_data_only = scope == RestoreScope::Data;
     let volumes = Vec::from_iter(named);

@@ -28,7 +28,13 @@ pub(super) async fn run(context: &Context, args: &UpgradeArgs) -> Result<(), Fai
     if args.rehearse && !plan.steps.is_empty() {
         plan.steps.insert(
             0,
-            ("+ create a clone for these steps".into(), "its services reach the outside, too"),
+            (
+                "+ create a clone for these steps".into(),
+                match args.allow_outgoing {
+                    true => "its services reach the outside, too",
+                    false => "it reaches nothing outside",
+                },
+            ),
         );
         plan.steps.push(("- remove the clone".into(), ""));
     }

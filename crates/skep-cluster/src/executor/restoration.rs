@@ -18,7 +18,7 @@ impl Run<'_> {
         // The restored services have their ports during the wait.
         executor.try_to_update_firewall(Upcoming::default()).await?;
         let resumed =
-            Box::pin(backup.resume_services(&executor.open_cluster()?, recovery, context)).await;
+            Box::pin(recovery.resume_services(backup, &executor.open_cluster()?, context)).await;
         if resumed.is_err() && !context.cancel.is_cancelled() {
             match Box::pin(self.return_to_earlier_swarm(recovery)).await {
                 Ok(false) => {}

@@ -59,7 +59,7 @@ impl Deployment {
             || self.is_single_service
                 && project.services.iter().all(|one| current.find_service(&one.name).is_some());
         if let Some(cluster) = current.access.cluster.as_ref().filter(|_| !is_allowed) {
-            skep_access::store::marks::check_restored(cluster)?;
+            skep_access::store::marks::check_restored(cluster.home(), &cluster.record().name)?;
         }
         Box::pin(self.name_volumes(project, current, choices, renewed, needs, cancel)).await?;
         let mut warnings =

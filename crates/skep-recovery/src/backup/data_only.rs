@@ -35,12 +35,10 @@ use super::{
     dumps::{DumpLoad, DumpStore, fill_all},
     index::Index,
     manifest::{describe_objects, list_objects},
+    restore_mark::{self, is_held},
     with_services_timeout,
 };
-use crate::{
-    pins::pin_services,
-    restore_mark::{self, is_held},
-};
+use crate::pins::pin_services;
 
 /// The plan for the volumes of one backup.
 #[derive(Debug)]

@@ -23,12 +23,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     dump_source::{TaskCommand, find_container},
     index::{EMPTY_ARCHIVE, Index},
+    restore_mark::{self, is_held},
     saved_file::SavedFile,
 };
-use crate::{
-    pins::pin_services,
-    restore_mark::{self, is_held},
-};
+use crate::pins::pin_services;
 
 /// Where a dump and the files of its volumes are.
 #[derive(Clone, Copy)]

@@ -29,10 +29,10 @@ use tokio_util::sync::CancellationToken;
 use super::{
     dumps::{DumpLoad, DumpStore, Filling, fill_all},
     index::Index,
+    restore_mark::{self, is_held},
     schedules::edit_held_volumes,
     short_names::expand_volume_name,
 };
-use crate::restore_mark::{self, is_held};
 
 /// The plan for some volumes of one backup. Their services stop once.
 #[derive(Debug, Clone)]
@@ -149,7 +149,7 @@ impl VolumeRestoration {
         context: Context<'_>,
     ) -> Result<Self, ClusterError> {
         if restore_mark::load(cluster)?.is_some_and(|mark| mark.scope != RestoreScope::Volumes) {
-            marks::check_restored(cluster)?;
+            marks::check_restored(cluster.home(), &cluster.record().name)?;
         }
         let cancel = context.cancel;
         let access = SwarmAccess::of_cluster(cluster, cancel).await?;

@@ -66,7 +66,7 @@ pub fn choose_manager(
         )));
     }
     check_target(&request.path, &request.key)?;
-    marks::check_restored(cluster)?;
+    marks::check_restored(cluster.home(), &cluster.record().name)?;
     let unreached = access.list_unreached();
     if let Some(node) = unreached.first().filter(|_| request.volumes) {
         return Err(ClusterError::refusal(

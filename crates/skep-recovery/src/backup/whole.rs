@@ -1,12 +1,12 @@
 //! The steps of a whole restore that a recovery lacks: its mark, its dumps, and the wait for its services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks::Restoring};
 use skep_context::Context;
 use skep_data::volumes::label_node;
 use skep_model::MachineName;
-use skep_node::backup::records::SavedDump;
+use skep_node::backup::{dumps::DumpCommands, records::SavedDump};
 use skep_service::{
     pins::{HERE, format_pin},
     routes::is_entrance_volume,
@@ -14,13 +14,22 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AwaitedServices, Backup, DumpLoad, DumpStore, Storage, schedules::release_holds,
+    AwaitedServices, Backup, DumpLoad, DumpStore, Storage,
+    restore_mark::{self, is_held},
+    schedules::release_holds,
     with_services_timeout,
 };
-use crate::{
-    restore_mark::{self, is_held},
-    swarm::{Recovery, Source},
-};
+
+/// What is left to do once the swarm has restarted.
+pub(crate) struct Remainder<'a> {
+    /// The services whose dumps are not loaded yet.
+    pub(crate) dumps: &'a BTreeSet<String>,
+    /// The dump commands of the services that the restore has replaced.
+    pub(crate) corrections: &'a BTreeMap<String, DumpCommands>,
+    /// The machines that replace the backup's nodes; `None` if an earlier run has restarted the swarm.
+    pub(crate) machines: Option<&'a BTreeMap<String, MachineName>>,
+    pub(crate) manager: &'a MachineName,
+}
 
 impl Backup {
     /// Sets the mark of a whole restore on the `machines` that replace the backup's nodes.
@@ -58,14 +67,11 @@ impl Backup {
         .await
     }
 
-    /// Loads the dumps that a `recovery` has left, ends the restore, and waits for the services that were running.
-    ///
-    /// # Errors
-    /// Those of a dump, after which the restore is unfinished; [`ClusterError::SeveralNotConverged`].
-    pub async fn resume_services(
+    /// Loads the dumps that remain, ends the restore, and waits for the services that were running.
+    pub(crate) async fn resume_services(
         &self,
         cluster: &Cluster,
-        recovery: &Recovery,
+        remainder: &Remainder<'_>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let context = with_services_timeout(context);
@@ -79,11 +85,11 @@ impl Backup {
         // One bad dump must not keep the other services from their data.
         let mut loaded = Ok(());
         for dump in &self.manifest.dumps {
-            let result = Box::pin(self.load_dump(cluster, &access, dump, recovery, context)).await;
+            let result = Box::pin(self.load_dump(cluster, &access, dump, remainder, context)).await;
             match (&loaded, result) {
                 (Ok(()), result) => loaded = result,
                 (Err(_), Err(error)) if !error.is_cancelled() => {
-                    context.events.warn("", error.to_string())
+                    context.events.warn("", error.to_string());
                 }
                 (Err(_), _) => {}
             }
@@ -103,16 +109,16 @@ impl Backup {
         cluster: &Cluster,
         access: &SwarmAccess,
         dump: &SavedDump,
-        recovery: &Recovery,
+        remainder: &Remainder<'_>,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         let service = &dump.service;
-        let machine = &find_machine(access, dump, recovery)?;
-        if !recovery.dumps.contains(service) {
+        let machine = &find_machine(access, dump, remainder)?;
+        if !remainder.dumps.contains(service) {
             // An interrupted run may have loaded it, and not have started its service.
             let mut held = dump.volumes.clone();
             held.retain(|volume| is_held(&access.nodes, volume));
-            if !held.is_empty() && !matches!(recovery.source, Source::Backup(..)) {
+            if !held.is_empty() && remainder.machines.is_none() {
                 let node = &access.find_node(machine)?.id;
                 label_node(&access.manager, node, &held, Some(HERE), context.cancel).await?;
             }
@@ -122,7 +128,7 @@ impl Backup {
             Storage::File(file) => DumpStore::File(file),
             Storage::Repository(index) => DumpStore::Repository(index),
         };
-        let correction = recovery.corrections.get(service);
+        let correction = remainder.corrections.get(service);
         let load = DumpLoad {
             cluster,
             access,
@@ -153,16 +159,13 @@ impl Backup {
 fn find_machine(
     access: &SwarmAccess,
     dump: &SavedDump,
-    recovery: &Recovery,
+    remainder: &Remainder<'_>,
 ) -> Result<String, ClusterError> {
     let pinned = access.nodes.iter().find(|node| {
         dump.volumes.iter().any(|volume| node.labels.contains_key(&format_pin(volume)))
     });
-    let successor = match &recovery.source {
-        Source::Backup(_, Some(machines)) => machines.get(&dump.node).map(|name| name.as_str()),
-        _ => None,
-    };
+    let successor = remainder.machines.and_then(|all| all.get(&dump.node)).map(MachineName::as_str);
     let names = [successor, pinned.map(|node| node.id.as_str()), Some(&dump.node)];
     let found = names.into_iter().flatten().find_map(|name| access.find_node(name).ok());
-    Ok(found.map_or_else(|| access.find_node(recovery.manager.as_str()), Ok)?.name.clone())
+    Ok(found.map_or_else(|| access.find_node(remainder.manager.as_str()), Ok)?.name.clone())
 }

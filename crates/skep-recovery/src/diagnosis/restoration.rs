@@ -18,8 +18,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Examination, RecoveryOptions, effects::MAY_START_ELSEWHERE, survey_running};
 use crate::{
-    backup::{Backup, ISOLATION, describe_objects, list_objects, schedules::has_restore_hold},
-    restore_mark::{self, is_held},
+    backup::{
+        Backup, ISOLATION, describe_objects, list_objects,
+        restore_mark::{self, is_held},
+        schedules::has_restore_hold,
+    },
     swarm::{Recovery, Source},
 };
 

@@ -69,7 +69,9 @@ async fn explain_machines(
     readings: &[Reading],
 ) -> Result<(), Failure> {
     let behind = outdated_machines(cluster.home(), cluster.record());
-    let unfinished = match check_replaced(cluster).and_then(|()| check_restored(cluster)) {
+    let unfinished = match check_replaced(cluster)
+        .and_then(|()| check_restored(cluster.home(), &cluster.record().name))
+    {
         Err(ClusterError::Recovery(error)) => Some(error),
         _ => Box::pin(find_moved_host(cluster, session.cancel)).await,
     };

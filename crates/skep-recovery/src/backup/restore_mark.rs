@@ -23,7 +23,7 @@ use skep_service::{
 use skep_swarm::{Node, Swarm};
 use tokio_util::sync::CancellationToken;
 
-use crate::backup::{schedules::release_holds, with_services_timeout};
+use super::{schedules::release_holds, with_services_timeout};
 
 fn mark(cluster: &Cluster) -> Mark<Restoring> {
     marks::restore(cluster.home(), &cluster.record().name)
