@@ -110,8 +110,9 @@ async fn play_kill(steps: usize, uses_dumps: bool) -> bool {
 
 #[test]
 fn a_colleague_finishes_a_killed_restore_and_deploys_nothing_until_then() {
-    let stride = read_stride().div_ceil(3);
-    for uses_dumps in [false, true] {
+    // The load of a dump has many steps that only wait.
+    for (uses_dumps, divisor) in [(false, 8), (true, 3)] {
+        let stride = read_stride().div_ceil(divisor);
         let kills =
             (1..).step_by(stride).take_while(|steps| block_on(play_kill(*steps, uses_dumps)));
         assert!(kills.count() > 10);
