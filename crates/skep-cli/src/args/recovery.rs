@@ -13,7 +13,7 @@ use super::{DryRun, parse_timeout};
 pub struct BackupArgs {
     /// Backup file
     pub file: PathBuf,
-    /// Include the volumes of all nodes [default]
+    /// Include the volumes of all nodes (the default)
     #[arg(long)]
     pub volumes: bool,
     /// Leave out all volumes
