@@ -72,6 +72,10 @@ impl<T> Mark<T> {
         Self { path, value: PhantomData }
     }
 
+    fn in_cluster(home: &Home, cluster: &ClusterName, file: &str) -> Self {
+        Self::at(home.layout().cluster(cluster).directory().join(file))
+    }
+
     #[doc(hidden)]
     pub fn path(&self) -> &Path {
         &self.path
@@ -136,7 +140,7 @@ pub fn certificate_orders(home: &Home) -> Mark<CertificateOrders> {
 /// Returns the mark of a proxy that an earlier release would rob of its rules or entrances.
 #[doc(hidden)]
 pub fn proxy(home: &Home, cluster: &ClusterName) -> Mark {
-    Mark::at(home.layout().cluster(cluster).directory().join("proxy.json"))
+    Mark::in_cluster(home, cluster, "proxy.json")
 }
 
 /// The kind of a command for a whole cluster.
@@ -194,7 +198,7 @@ pub fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deplo
 /// then still share the cluster.
 #[doc(hidden)]
 pub fn sources<T>(home: &Home, cluster: &ClusterName) -> Mark<T> {
-    Mark::at(home.layout().cluster(cluster).directory().join("stack-skep.sources.json"))
+    Mark::in_cluster(home, cluster, "stack-skep.sources.json")
 }
 
 /// The place and the time of a backup.
@@ -208,7 +212,7 @@ pub struct LastBackup {
 
 /// The mark of a cluster's last backup.
 pub fn last_backup(home: &Home, cluster: &ClusterName) -> Mark<LastBackup> {
-    Mark::at(home.layout().cluster(cluster).directory().join("last-backup.json"))
+    Mark::in_cluster(home, cluster, "last-backup.json")
 }
 
 /// A restore that has begun. The command that finishes or abandons it removes the mark.
@@ -262,7 +266,7 @@ pub struct EarlierData {
 
 /// The mark of an unfinished restore.
 pub fn restore(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
-    Mark::at(home.layout().cluster(cluster).directory().join("restore.json"))
+    Mark::in_cluster(home, cluster, "restore.json")
 }
 
 /// Refuses a cluster with an unfinished restore, in which a new task could start on an empty volume.
@@ -280,7 +284,7 @@ pub fn check_restored(home: &Home, cluster: &ClusterName) -> Result<(), ClusterE
 /// The first form of [`restore`], which only has the backup. The hosts never get it, so it only counts while the swarm
 /// confirms it.
 pub fn pending_dumps(home: &Home, cluster: &ClusterName) -> Mark<Restoring> {
-    Mark::at(home.layout().cluster(cluster).directory().join("pending-dumps.json"))
+    Mark::in_cluster(home, cluster, "pending-dumps.json")
 }
 
 /// A copy that is isolated.
@@ -292,12 +296,12 @@ pub struct Isolated {
 
 /// The mark of a cluster whose machines must have the rules that isolate it.
 pub fn isolation(home: &Home, cluster: &ClusterName) -> Mark<Isolated> {
-    Mark::at(home.layout().cluster(cluster).directory().join("isolation.json"))
+    Mark::in_cluster(home, cluster, "isolation.json")
 }
 
 /// The mark of a clone whose swarm does not know yet that it is one.
 pub fn clone(home: &Home, cluster: &ClusterName) -> Mark {
-    Mark::at(home.layout().cluster(cluster).directory().join("clone.json"))
+    Mark::in_cluster(home, cluster, "clone.json")
 }
 
 /// The path of a cluster file.
@@ -309,12 +313,12 @@ pub struct Origin {
 
 /// The mark of the file that was last applied to a cluster.
 pub fn origin(home: &Home, cluster: &ClusterName) -> Mark<Origin> {
-    Mark::at(home.layout().cluster(cluster).directory().join("origin.json"))
+    Mark::in_cluster(home, cluster, "origin.json")
 }
 
 /// The mark of a cluster whose machines, stacks and data are only deleted by its name.
 pub fn protection(home: &Home, cluster: &ClusterName) -> Mark {
-    Mark::at(home.layout().cluster(cluster).directory().join("protected.json"))
+    Mark::in_cluster(home, cluster, "protected.json")
 }
 
 /// The store that has issued the certificate of an engine.
@@ -430,13 +434,13 @@ pub fn gone(machine: &MachineLayout) -> Mark<Gone> {
 
 /// The mark of a recovery that has begun.
 pub fn recovery(home: &Home, cluster: &ClusterName) -> Mark<Recovering> {
-    Mark::at(home.layout().cluster(cluster).directory().join("recovery.json"))
+    Mark::in_cluster(home, cluster, "recovery.json")
 }
 
 /// The mark of a replacement of machines that has begun.
 #[doc(hidden)]
 pub fn replacement<T>(home: &Home, cluster: &ClusterName) -> Mark<T> {
-    Mark::at(home.layout().cluster(cluster).directory().join("replacement.json"))
+    Mark::in_cluster(home, cluster, "replacement.json")
 }
 
 /// The engine version of a machine's guest system.
