@@ -25,7 +25,7 @@ use super::{
 pub const REMOVAL_COMMAND: &str = "sudo sh /etc/skep-firewall remove";
 
 /// Receives the script `$2`, which has `$1` bytes, and lets it install itself. The lock excludes a killed command's script.
-pub(super) const INSTALL: &str = r#"
+const INSTALL: &str = r#"
 exec 9>"/run/$2.lock"
 flock 9
 new=/etc/$2.new
@@ -37,7 +37,7 @@ sync $new
 sh $new install </dev/null
 "#;
 
-pub(super) const REMOVE: &str = r#"[ ! -e "/etc/$1" ] || sh "/etc/$1" remove"#;
+const REMOVE: &str = r#"[ ! -e "/etc/$1" ] || sh "/etc/$1" remove"#;
 
 const NAME: &str = "skep-firewall";
 
@@ -206,9 +206,20 @@ async fn replace_rules(
     let Some(script) = rules.map(Rules::to_script) else {
         return remove_rules(&guest, cancel).await;
     };
-    let install =
-        Command::script("installing the firewall", INSTALL).args([&script.len().to_string(), NAME]);
-    Ok(guest.run(&install.stdin(script).as_root(), cancel).await.map(drop)?)
+    Ok(guest
+        .run(&build_installation("installing the firewall", NAME, script), cancel)
+        .await
+        .map(drop)?)
+}
+
+/// Returns the command that installs a `script` with rules as `/etc/NAME`. Messages call the step `what`.
+pub(super) fn build_installation(what: &str, name: &str, script: String) -> Command {
+    Command::script(what, INSTALL).args([&script.len().to_string(), name]).stdin(script).as_root()
+}
+
+/// Returns the command that removes the script `name` with its rules, if the host has that script.
+pub(super) fn build_removal(what: &str, name: &str) -> Command {
+    Command::script(what, REMOVE).arg(name).as_root()
 }
 
 /// Removes the rules of a host, if it has any.
@@ -216,8 +227,5 @@ pub(crate) async fn remove_rules(
     guest: &Guest,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    Ok(guest
-        .run(&Command::script("removing the firewall", REMOVE).arg(NAME).as_root(), cancel)
-        .await
-        .map(drop)?)
+    Ok(guest.run(&build_removal("removing the firewall", NAME), cancel).await.map(drop)?)
 }

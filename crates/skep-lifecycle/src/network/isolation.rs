@@ -6,13 +6,13 @@
 use futures_util::future::try_join_all;
 use skep_access::{Cluster, ClusterError, MachineRecord, store::marks};
 use skep_context::Context;
-use skep_guest::{Command, Guest};
+use skep_guest::Guest;
 use skep_node::OWN_STACKS;
 use skep_service::{Services, stack::NAMESPACE_LABEL};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    firewall::{INSTALL, REMOVE},
+    firewall::{build_installation, build_removal},
     rules::{SCRIPT, SWARM_BRIDGE},
 };
 
@@ -88,11 +88,9 @@ pub async fn keep_isolated(
     if !marks::isolation(cluster.home(), &cluster.record().name).is_set() {
         return Ok(());
     }
-    let script = write_script();
-    let install =
-        Command::script("isolating the copy", INSTALL).args([&script.len().to_string(), NAME]);
+    let install = build_installation("isolating the copy", NAME, write_script());
     let guest = Box::pin(cluster.guest(machine, cancel)).await?;
-    Ok(guest.run(&install.stdin(script).as_root(), cancel).await.map(drop)?)
+    Ok(guest.run(&install, cancel).await.map(drop)?)
 }
 
 /// Removes the rules of a machine, if it has any.
@@ -100,8 +98,7 @@ pub(crate) async fn remove_rules(
     guest: &Guest,
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
-    let remove = Command::script("ending the isolation", REMOVE).arg(NAME);
-    Ok(guest.run(&remove.as_root(), cancel).await.map(drop)?)
+    Ok(guest.run(&build_removal("ending the isolation", NAME), cancel).await.map(drop)?)
 }
 
 /// Removes the user's services on the network of their hosts, because no rule can tell their traffic from the engine's.
