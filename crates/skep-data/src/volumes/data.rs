@@ -374,7 +374,7 @@ impl VolumeFiles {
         Ok(())
     }
 
-    /// Returns the new volume, whose name has the `suffix`; `None` if there are no files.
+    /// Returns the new volume, whose name has the `suffix`; `None` if this volume is empty.
     async fn move_files_aside(
         &self,
         suffix: &str,
