@@ -9,22 +9,32 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use skep_cluster::{
     ClusterError, ClusterSpec,
-    backup::Backup,
+    backup::{Backup, Permissions, VolumeRestoration},
     backups::{Repository, Restic, Selector},
-    change,
+    change::{self, Change},
+    deployment::Deployment,
     error::RecoveryError,
     plan::plan,
     recovery::is_restoring,
 };
+use skep_service::stack::Workflow;
 
 use crate::{
+    commands::load_named_stack,
     history::Command,
+    images::IMAGE,
     losses::{Loss, block_on, read_stride},
     planned::Runner,
     player::kill_after,
     site::Site,
     volumes::Log,
 };
+
+const WAYS: [&str; 3] = ["whole", "volume", "data only"];
+
+fn open_repository() -> Repository {
+    Repository::new("/backups", "restic@sha256:0", &[])
+}
 
 impl Site {
     /// Returns two nodes with databases, and the volumes in their backup.
@@ -41,18 +51,60 @@ impl Site {
         }
     }
 
-    async fn restore(&self, force: bool, uses_dumps: bool) -> Result<(), ClusterError> {
+    async fn fetch_backup(
+        &self,
+        uses_dumps: bool,
+        is_copy: bool,
+    ) -> Result<Arc<Backup>, ClusterError> {
         let context = self.player.context(&self.cancel);
         let cluster = self.open();
-        let repository = Repository::new("/backups", "restic@sha256:0", &[]);
+        let repository = open_repository();
         let restic = Restic::connect_to_any(&repository, &cluster, context).await?;
         let mut backup =
-            Box::pin(Backup::fetch(&restic, &Selector::Newest, false, context)).await?;
+            Box::pin(Backup::fetch(&restic, &Selector::Newest, is_copy, context)).await?;
         if uses_dumps {
             backup.use_dumps()?;
         }
-        let backup = Arc::new(backup);
-        let change = change::restore_swarm(&cluster, &backup, force, context);
+        Ok(Arc::new(backup))
+    }
+
+    async fn restore(&self, force: bool, uses_dumps: bool) -> Result<(), ClusterError> {
+        let context = self.player.context(&self.cancel);
+        let backup = Box::pin(self.fetch_backup(uses_dumps, false)).await?;
+        self.show_and_execute(change::restore_swarm(&self.open(), &backup, force, context)).await
+    }
+
+    /// Loads the dump of `worker1_db` in a running swarm, with one of the [`WAYS`].
+    async fn load_dump(&self, way: &str) -> Result<(), ClusterError> {
+        let context = self.player.context(&self.cancel);
+        let cluster = &self.open();
+        match way {
+            "whole" => Box::pin(self.restore(true, true)).await,
+            "volume" => {
+                let target = &open_repository();
+                let volumes = &["worker1_data".into()];
+                let newest = &Selector::Newest;
+                let plan = VolumeRestoration::plan(cluster, target, newest, volumes, true, context);
+                let change = change::restore_volume(cluster, Box::pin(plan).await?, context);
+                self.show_and_execute(change).await
+            }
+            _ => {
+                let file = format!(
+                    "{{services: {{db: {{image: {IMAGE}, volumes: ['data:/data']}}}}, volumes: {{data: }}}}"
+                );
+                let stacks =
+                    [Deployment::new(load_named_stack("worker1", file), Workflow::default())];
+                let backup = Box::pin(self.fetch_backup(true, false)).await?;
+                let forced = Permissions { force: true, takes_over: false };
+                self.show_and_execute(change::restore_data(
+                    cluster, &backup, &stacks, forced, context,
+                ))
+                .await
+            }
+        }
+    }
+
+    async fn show_and_execute(&self, change: Change<'_, ()>) -> Result<(), ClusterError> {
         for (text, _) in change.plan().await?.steps {
             let text = text.replace("~ empty volume", "~ restore volume");
             self.player.bench.world.with_ledger(|ledger| ledger.note_told(&text));
@@ -138,6 +190,27 @@ fn a_failed_dump_returns_a_running_swarm_to_its_state_and_its_data() {
         assert_eq!(secrets[0]["Spec"]["Name"], "newer");
         site.plan_deployment().await.unwrap();
     });
+}
+
+#[test]
+fn a_dump_that_fails_in_the_services_own_task_is_taken_back_too() {
+    for way in WAYS {
+        block_on(async {
+            let (site, _) = Box::pin(Site::with_backup()).await;
+            let used = site.read_used().await.into_iter();
+            let before = used.map(|(name, (_, log))| (name, log)).collect();
+            site.break_restore_command(true);
+            let world = &site.player.bench.world;
+            world.damage(&"worker1".parse().unwrap(), |guest| guest.volumes.loads_into_memory = 1);
+            let failed = Box::pin(site.load_dump(way)).await;
+            assert!(
+                matches!(failed, Err(ClusterError::RestoreCommand { .. })),
+                "{way}: {failed:?}"
+            );
+            assert!(site.has_data(&before).await, "{way}");
+            assert!(!is_restoring(&site.open()), "{way}");
+        });
+    }
 }
 
 #[test]

@@ -29,6 +29,8 @@ pub(crate) struct Volumes {
     /// The new path of each directory that was renamed under a running task, whose mount follows it.
     adopted: BTreeMap<String, String>,
     pub(crate) has_broken_restore: bool,
+    /// How many more dumps are loaded without a write to their volume, as by a database in memory.
+    pub(crate) loads_into_memory: usize,
 }
 
 /// A mount of a task.
@@ -151,6 +153,10 @@ impl Volumes {
         let what = command.what();
         if let Some(service) = what.strip_prefix("loading the dump of ") {
             let dump = input_of(command).split(|byte| *byte == b'\n').nth(1)?;
+            if let Some(left) = self.loads_into_memory.checked_sub(1) {
+                self.loads_into_memory = left;
+                return Some(Output::default());
+            }
             let is_broken = self.has_broken_restore;
             let log = self.open(&service.replace("_db", "_data"));
             // A command that fails has loaded a part.

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Backup, ISOLATION, Storage,
-    dumps::{DumpLoad, DumpStore, fill_all},
+    dumps::{DumpLoad, DumpStore, fill_all, start_unfilled},
     index::Index,
     manifest::{describe_objects, list_objects},
     restore_mark::{self, is_held},
@@ -219,16 +219,13 @@ impl DataRestoration {
         self.parts.iter().filter_map(|one| one.loader.clone()).collect()
     }
 
-    async fn set_pins(
-        &self,
-        access: &SwarmAccess,
-        value: &str,
-        context: Context<'_>,
-    ) -> Result<(), ClusterError> {
+    /// It cannot be canceled, because the volumes only go back while their pins are held.
+    async fn set_pins(&self, access: &SwarmAccess, value: &str) -> Result<(), ClusterError> {
+        let lasting = &CancellationToken::new();
         for part in self.parts.iter().filter(|one| one.is_pinned) {
             let node = &access.find_node(&part.node)?.id;
             let volumes = &[part.saved.name.clone()].into();
-            label_node(&access.manager, node, volumes, Some(value), context.cancel).await?;
+            label_node(&access.manager, node, volumes, Some(value), lasting).await?;
         }
         Ok(())
     }
@@ -271,12 +268,12 @@ impl DataRestoration {
     }
 
     /// Returns to the earlier data of a swarm that had services. In a new swarm, the restore stays unfinished.
-    async fn go_back_on_error<T>(
+    async fn go_back_on_error(
         &self,
         cluster: &Cluster,
-        result: Result<T, ClusterError>,
+        result: Result<(), ClusterError>,
         context: Context<'_>,
-    ) -> Result<T, ClusterError> {
+    ) -> Result<(), ClusterError> {
         if result.is_err() && self.replaces_services {
             let lasting = &CancellationToken::new();
             if let Err(error) =
@@ -317,7 +314,7 @@ impl DataRestoration {
             hold_copy(&access.manager, cancel).await?;
         }
         access.services().remove_stand_ins(cancel).await?;
-        self.set_pins(access, MOVING, context).await?;
+        self.set_pins(access, MOVING).await?;
         let pinned = self.parts.iter().filter(|one| one.is_pinned).map(|one| &one.saved.name);
         pin_services(access, &Vec::from_iter(pinned), cancel).await?;
         for (PlacedVolume { saved, node, .. }, files) in self.parts.iter().zip(staged) {
@@ -358,17 +355,21 @@ impl DataRestoration {
             );
         }
         let loads = Vec::from_iter(loads.into_values());
-        let fillings = Box::pin(fill_all(&loads, context)).await;
-        let fillings = Box::pin(self.go_back_on_error(cluster, fillings, context)).await?;
+        let load = async {
+            let fillings = fill_all(&loads, context).await?;
+            self.set_pins(access, HERE).await?;
+            let loaded = start_unfilled(&loads, &fillings, context).await;
+            if loaded.is_err() {
+                self.set_pins(access, MOVING).await?;
+            }
+            loaded
+        };
+        let loaded = Box::pin(load).await;
+        Box::pin(self.go_back_on_error(cluster, loaded, context)).await?;
         if self.takes_over {
             allow_take_over(&access.services(), context.cancel).await?;
         }
-        self.set_pins(access, HERE, context).await?;
-        restore_mark::store(cluster, None).await?;
-        for (load, filling) in loads.iter().zip(&fillings) {
-            Box::pin(load.start(filling, context)).await?;
-        }
-        Ok(())
+        restore_mark::store(cluster, None).await
     }
 }
 

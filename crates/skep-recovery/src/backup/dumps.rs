@@ -79,6 +79,18 @@ pub(super) async fn fill_all(
     Ok(fillings)
 }
 
+/// Loads the dumps that have filled no volume, each in a task of its service.
+pub(super) async fn start_unfilled(
+    loads: &[DumpLoad<'_>],
+    fillings: &[Filling],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    for (load, filling) in loads.iter().zip(fillings).filter(|(_, one)| one.needs_task) {
+        Box::pin(load.start(filling, context)).await?;
+    }
+    Ok(())
+}
+
 impl DumpLoad<'_> {
     /// Gives the volumes their data, while the service has no task. A [stand-in](skep_service::stand_in) loads the dump, so
     /// that no client finds the database empty. The pins say [`MOVING`] afterwards, also after a failure.
@@ -111,18 +123,26 @@ impl DumpLoad<'_> {
         Ok(filling)
     }
 
-    /// Lets the service start. A database that keeps its data elsewhere, as in memory, then loads the dump.
+    /// Lets the service start. A database that keeps its data elsewhere, as in memory, then loads the dump. If that
+    /// fails, the service stops again.
     pub(crate) async fn start(
         &self,
         filling: &Filling,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
         self.set_pins(&filling.held, HERE).await?;
-        if filling.needs_task {
-            let service = self.access.services().service(self.service, context.cancel).await?;
-            Box::pin(self.pipe_dump(&service, &service.id, &mut Watched::new(), context)).await?;
+        if !filling.needs_task {
+            return Ok(());
         }
-        Ok(())
+        let load = async {
+            let service = self.access.services().service(self.service, context.cancel).await?;
+            self.pipe_dump(&service, &service.id, &mut Watched::new(), context).await
+        };
+        let loaded = Box::pin(load).await;
+        if loaded.is_err() {
+            self.set_pins(&filling.held, MOVING).await?;
+        }
+        loaded
     }
 
     async fn set_pins(&self, volumes: &BTreeSet<String>, value: &str) -> Result<(), ClusterError> {

@@ -27,7 +27,7 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    dumps::{DumpLoad, DumpStore, Filling, fill_all},
+    dumps::{DumpLoad, DumpStore, Filling, fill_all, start_unfilled},
     index::Index,
     restore_mark::{self, is_held},
     schedules::edit_held_volumes,
@@ -295,10 +295,6 @@ impl VolumeRestoration {
         let ended = Box::pin(self.end(cluster, access, replaced.is_ok(), context)).await;
         let started = async {
             let mut ids = ended?;
-            let fillings = replaced.iter().flatten();
-            for (load, filling) in loads.iter().zip(fillings).filter(|(_, one)| one.needs_task) {
-                Box::pin(load.start(filling, context)).await?;
-            }
             let nodes = access.services().nodes(context.cancel).await?;
             // Without earlier data, a service stays stopped.
             let runs = |one: &&Service| {
@@ -351,7 +347,7 @@ impl VolumeRestoration {
         staged: &[StagedVolume<'_>],
         loads: &[DumpLoad<'_>],
         context: Context<'_>,
-    ) -> Result<Vec<Filling>, ClusterError> {
+    ) -> Result<(), ClusterError> {
         let cancel = context.cancel;
         for part in &self.parts {
             let node = &access.find_node(&part.node)?.id;
@@ -382,7 +378,26 @@ impl VolumeRestoration {
             restore_mark::replace_files(cluster, node, record, files, context).await?;
         }
         let fillings = Box::pin(fill_all(loads, context)).await?;
-        for (load, filling) in loads.iter().zip(&fillings) {
+        self.check_fillings(loads, &fillings)?;
+        if fillings.iter().all(|one| !one.needs_task) {
+            return Ok(());
+        }
+        // A task needs all its volumes, and only those with a held pin go back.
+        set_pins(access, Vec::from_iter(&self.parts), HERE).await?;
+        let loaded = Box::pin(start_unfilled(loads, &fillings, context)).await;
+        if loaded.is_err() {
+            set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
+        }
+        loaded
+    }
+
+    /// Refuses dumps that have not brought back the volumes that the user has named.
+    fn check_fillings(
+        &self,
+        loads: &[DumpLoad<'_>],
+        fillings: &[Filling],
+    ) -> Result<(), ClusterError> {
+        for (load, filling) in loads.iter().zip(fillings) {
             if !filling.filled.is_empty()
                 && filling.filled.is_disjoint(&self.requested)
                 && filling.lacking.is_disjoint(&self.requested)
@@ -404,7 +419,7 @@ impl VolumeRestoration {
                 ),
                 "choose an earlier backup with --at",
             )),
-            None => Ok(fillings),
+            None => Ok(()),
         }
     }
 
