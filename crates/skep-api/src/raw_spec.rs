@@ -21,6 +21,12 @@ pub fn list_mounts(spec: &Value) -> impl Iterator<Item = Mount<'_>> {
     Mount::list(&spec["TaskTemplate"]["ContainerSpec"])
 }
 
+/// Returns whether the tasks are in the network `host`. An engine replaces that name by an ID.
+pub fn uses_host_network(spec: &Value) -> bool {
+    let mut networks = spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
+    networks.any(|network| network["Target"] == "host")
+}
+
 /// Removes the mounts for which `is_removed` is true.
 pub fn remove_mounts(spec: &mut Value, is_removed: impl Fn(Mount<'_>) -> bool) {
     if let Some(mounts) = find_items(spec, MOUNTS) {

@@ -79,7 +79,7 @@ pub use self::{
 };
 #[doc(hidden)]
 pub use self::{
-    networks::advise_on_network,
+    networks::{advise_on_network, check_isolable},
     pins::list_services,
     writers::{advise_compose_down, is_foreign_writer},
 };
@@ -427,6 +427,10 @@ impl Deployment {
         let mut needs = Preparations::default();
         let mut warnings = Vec::new();
         if let Some(cluster) = &access.cluster {
+            if skep_access::store::marks::isolation(cluster.home(), &cluster.record().name).is_set()
+            {
+                check_isolable(&project)?;
+            }
             needs =
                 Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
                     .await?;

@@ -240,6 +240,30 @@ fn after_a_failed_dump_on_new_machines_the_service_waits_for_its_data() {
 }
 
 #[test]
+fn a_copy_refuses_a_service_that_it_cannot_isolate() {
+    block_on(async {
+        let (mut site, _) = Box::pin(Site::with_backup()).await;
+        let file = format!(
+            "{{services: {{mail: {{image: {IMAGE}, networks: [host]}}}}, networks: {{host: {{external: true}}}}}}"
+        );
+        let stacks = [Deployment::new(load_named_stack("shop", file), Workflow::default())];
+        let is_refusal =
+            |error: ClusterError| error.to_string().contains("cannot isolate shop_mail");
+        Box::pin(site.replace_all_machines()).await;
+        site.cluster = site.open();
+        let context = site.player.context(&site.cancel);
+        let cluster = &site.cluster;
+        let backup = &Box::pin(site.fetch_backup(false, true)).await.unwrap();
+        let restore =
+            |stacks| change::restore_data(cluster, backup, stacks, Permissions::default(), context);
+        assert!(is_refusal(Box::pin(restore(&stacks).execute()).await.unwrap_err()));
+        assert!(!is_restoring(cluster));
+        Box::pin(restore(&[]).execute()).await.unwrap();
+        assert!(is_refusal(Box::pin(site.run_deployment(&stacks[0])).await.unwrap_err()));
+    });
+}
+
+#[test]
 fn an_incomplete_backup_takes_the_missing_volume_from_an_earlier_one() {
     block_on(async {
         let (site, mut saved) = Box::pin(Site::with_backup()).await;

@@ -1,4 +1,5 @@
 //! Gives the overlay networks of a stack the encryption and the MTU of their cluster, and checks that their names are free.
+//! An isolated copy refuses the network `host`.
 
 use serde_json::Value;
 use skep_access::{
@@ -7,12 +8,31 @@ use skep_access::{
     store::network::{ENCRYPTED_OPTION, MTU_OPTION, NetworkSettings},
 };
 use skep_service::{
-    Kind,
+    Kind, OWN_STACKS,
+    api::raw_spec::uses_host_network,
     stack::{Action, Plan, Project},
 };
 use tokio_util::sync::CancellationToken;
 
 use crate::overlay::list_overlays;
+
+/// Checks that an isolated copy can keep all services of a project from the world.
+///
+/// # Errors
+/// [`ClusterError::Guarded`] for a service in the network `host`, whose traffic no rule can tell from the engine's.
+pub fn check_isolable(project: &Project) -> Result<(), ClusterError> {
+    let unisolable = project.services.iter().find(|one| uses_host_network(&one.spec));
+    match unisolable.filter(|_| !OWN_STACKS.contains(&&*project.stack)) {
+        Some(service) => Err(ClusterError::refusal(
+            format!(
+                "cannot isolate {} in this copy, because it uses the network `host`",
+                service.name
+            ),
+            "remove the service from the copy's Compose files, or restore with --allow-outgoing",
+        )),
+        None => Ok(()),
+    }
+}
 
 /// Existing networks keep their options, so that older stacks can still be deployed. A revision `is_restored` with the
 /// options of today, which it cannot tell from those of its own time.

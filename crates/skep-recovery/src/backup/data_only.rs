@@ -20,7 +20,7 @@ use skep_context::Context;
 use skep_data::volumes::{VolumeFiles, label_node};
 use skep_deploy::{
     backups::{VolumeRecord, allow_take_over},
-    deployment::{Deployment, list_services},
+    deployment::{Deployment, check_isolable, list_services},
 };
 use skep_lifecycle::{machines::clone_secrets::hold_copy, network::isolation::set_isolation};
 use skep_service::{
@@ -67,7 +67,8 @@ impl DataRestoration {
     /// Places the volumes that the `stacks` mount. If it `takes_over`, the swarm continues the backups.
     ///
     /// # Errors
-    /// [`RecoveryError::SwarmRuns`] unless forced; [`ClusterError::Guarded`] if no node can run the services of a volume.
+    /// [`RecoveryError::SwarmRuns`] unless forced; [`ClusterError::Guarded`] if no node can run the services of a volume,
+    /// or if a copy cannot isolate a service.
     pub async fn plan(
         cluster: &Cluster,
         backup: &Arc<Backup>,
@@ -96,6 +97,9 @@ impl DataRestoration {
             is_isolated: backup.is_isolated_in(cluster),
             replaces_services: !objects.is_empty() && !is_unfinished,
         };
+        if plan.is_isolated {
+            stacks.iter().try_for_each(|stack| check_isolable(&stack.project))?;
+        }
         let services = Vec::from_iter(stacks.iter().flat_map(|one| list_services(&one.project)));
         let mut nodes = access.nodes.clone();
         nodes.retain(|node| access.find_node(node.id.as_str()).is_ok());

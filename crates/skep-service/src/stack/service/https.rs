@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::{
+    api::raw_spec::uses_host_network,
     routes::{HEALTH_PATH_LABEL, Route, is_host_name, parse_prefix, rules},
     stack::{
         overlap::can_overlap,
@@ -19,8 +20,7 @@ pub(super) fn add_route(service: &str, cursor: &Cursor<'_>, spec: &mut Value) {
         spec["Labels"][HEALTH_PATH_LABEL] = path.into();
     }
     let Some(route) = parse_route(service, cursor, fields) else { return };
-    let mut networks = spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
-    if networks.any(|network| network["Target"] == "host") {
+    if uses_host_network(spec) {
         cursor.report::<()>(
             "the proxy cannot reach a service in the network `host`",
             "use an overlay network",
