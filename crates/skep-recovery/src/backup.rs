@@ -24,6 +24,7 @@ mod single_volumes;
 mod take;
 #[cfg(test)]
 mod tests;
+mod volume_request;
 mod whole;
 
 use std::{
