@@ -15,6 +15,9 @@ const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// A manager's log has 64 MB or more, which a slow machine takes minutes to compress.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
 /// Returns the path of a node's certificate in its machine.
 pub(crate) async fn node_certificate(
     engine: &Engine,
@@ -88,7 +91,10 @@ impl Cluster {
         // The engine keeps restarting the node, so tar may see files change, and exits with 1 then.
         let script = r#"umask 077; TAR_OPTIONS=--sparse tar -C "$1" -czf "$2" --exclude='*.tmp' swarm || [ $? = 1 ]; sync "$2""#;
         let save = Command::script("saving the swarm's state", script).args([&root, &archive]);
-        self.guest(machine, cancel).await?.run(&save.as_root(), cancel).await?;
+        self.guest(machine, cancel)
+            .await?
+            .run(&save.as_root().deadline(ARCHIVE_TIMEOUT), cancel)
+            .await?;
         Ok(archive)
     }
 }
