@@ -22,7 +22,7 @@ const OWN_INTERFACES: [&str; 3] = ["lo", "docker0", SWARM_BRIDGE];
 /// All published ports of the routing mesh, and those of containers in overlay networks, lead through this bridge.
 pub(super) const SWARM_BRIDGE: &str = "docker_gwbridge";
 
-/// The script on the host has these values as JSON. A change of the script needs another prefix, so that hosts get it.
+/// The script on the host has these values as JSON. Hosts only get a script with other rules if the prefix changes.
 pub(super) const PREFIX: &str = "# rules-1 ";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
