@@ -174,6 +174,7 @@ fn main() -> ExitCode {
         backups_have_volumes_that_belong_together,
         the_manuals_dumps_have_all_databases_and_roles,
         no_dump_and_no_failed_restore_costs_data,
+        a_restored_copy_reaches_nothing_outside,
         edits_cost_no_data,
         debian_12_gets_its_engine,
         distant_hosts_get_each_layer_once,

@@ -45,6 +45,7 @@ const LOST_DATABASE: &str = include_str!("../../fixtures/sessions/example-lost.m
 const REPLACEMENTS: &str = include_str!("../../fixtures/sessions/replacements.md");
 const BACKUP_VOLUMES: &str = include_str!("../../fixtures/sessions/backup-volumes.md");
 const DUMPS: &str = include_str!("../../fixtures/sessions/dumps.md");
+const ISOLATED_COPIES: &str = include_str!("../../fixtures/sessions/isolated-copies.md");
 const DUMP_COMMANDS: &str = include_str!("../../fixtures/sessions/dump-commands.md");
 const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md");
 const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
@@ -166,6 +167,14 @@ pub(crate) fn no_dump_and_no_failed_restore_costs_data() {
     on_three_hosts(|lab, _, as_ann, _| {
         let _tools = import_tools(lab);
         as_ann.follow(DUMPS);
+    });
+}
+
+pub(crate) fn a_restored_copy_reaches_nothing_outside() {
+    let files = DUMPS.split_once("\n## ").unwrap().0;
+    on_three_hosts(|lab, _, as_ann, _| {
+        let _tools = import_tools(lab);
+        as_ann.follow(&format!("{files}\n{ISOLATED_COPIES}"));
     });
 }
 
