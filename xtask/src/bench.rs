@@ -88,6 +88,8 @@ enum Subject {
     Recovery,
     /// Off-site backups with restic
     Backups,
+    /// Backups and restores of a database, with its files and its dump
+    Dumps,
     /// The replacement of a lost machine
     Replacement,
     /// The costs of alerts and of the request log, and the time of `skep top`
@@ -144,6 +146,7 @@ pub(crate) async fn perform(work: &Work, options: &Options) -> Result<()> {
         Subject::Distance => Some(bench.measure_distance(runs).await),
         Subject::Recovery => Some(bench.measure_recovery(runs).await),
         Subject::Backups => Some(bench.measure_backups(runs).await),
+        Subject::Dumps => Some(bench.measure_dumps(runs).await),
         Subject::Replacement => Some(bench.measure_replacement(runs).await),
         Subject::Monitoring => Some(bench.measure_monitoring(runs).await),
         Subject::Upgrade => Some(bench.measure_upgrade().await),
@@ -211,6 +214,7 @@ impl Bench<'_> {
             figures.extend(self.measure_distance(runs).await?);
             figures.extend(self.measure_recovery(runs).await?);
             figures.extend(self.measure_backups(runs).await?);
+            figures.extend(self.measure_dumps(runs).await?);
             figures.extend(self.measure_replacement(runs).await?);
             self.remove_all().await?;
             figures.extend(self.measure_monitoring(1).await?);

@@ -200,6 +200,11 @@ pub(crate) async fn tool_archives(work: &Work) -> Result<[PathBuf; 2]> {
     Ok([ensure(&tools::DOCKER).await?, ensure(&tools::RESTIC).await?])
 }
 
+/// Builds `localhost/postgres:17` if it is missing, and returns its archive.
+pub(crate) async fn postgres_archive(work: &Work) -> Result<PathBuf> {
+    ensure_archive(work, &stand_ins::POSTGRES, |line| println!("   {line}")).await
+}
+
 /// Builds missing images, and returns the archive of `localhost/nginx:1.26`.
 pub(crate) async fn nginx_archive(work: &Work) -> Result<PathBuf> {
     let archives = perform(work).await?;

@@ -1,4 +1,5 @@
-//! Off-site backups, and the replacement of a machine from one: the steps of `backups.sh` and `replacement.sh`.
+//! Off-site backups, and the replacement of a machine from one: the steps of `backups.sh`, `dumps.sh` and
+//! `replacement.sh`.
 
 use std::time::Duration;
 
@@ -44,6 +45,25 @@ impl Bench<'_> {
         let read = self.run_script_with_tools("replacement", runs).await?;
         let ratio = read("replace")? / read("restore")?;
         Ok(vec![Figure::new("skep node replace / whole restore".into(), Unit::Ratio, ratio, 1.0)])
+    }
+
+    pub(super) async fn measure_dumps(&self, runs: usize) -> Result<Vec<Figure>> {
+        images::postgres_archive(self.work).await?;
+        let read = self.run_script_with_tools("dumps", runs).await?;
+        let mut figures = Vec::new();
+        for (name, text, limits) in [
+            ("backup", "skep backup now", [9.0, 3.0]),
+            ("files", "skep backup restore --volume", [2.0, 2.0]),
+            ("dump", "skep backup restore --dump", [3.0, 2.0]),
+        ] {
+            for (rows, limit) in [1000, 2_000_000].into_iter().zip(limits) {
+                let ratio =
+                    read(&format!("{name}-{rows}"))? / read(&format!("hand-{name}-{rows}"))?;
+                let text = format!("{text}, {rows} rows / by hand");
+                figures.push(Figure::new(text, Unit::Ratio, ratio, limit));
+            }
+        }
+        Ok(figures)
     }
 
     pub(super) async fn measure_backups(&self, runs: usize) -> Result<Vec<Figure>> {
