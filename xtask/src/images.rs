@@ -185,8 +185,8 @@ pub(crate) async fn caddy_archive(work: &Work) -> Result<PathBuf> {
 
 /// Returns the archives of `localhost/python:3.13` and `localhost/postgres:17`, which are built if they are missing.
 pub(crate) async fn stand_in_archives(work: &Work) -> Result<[PathBuf; 2]> {
-    let ensure = |image| ensure_archive(work, image, |line| println!("   {line}"));
-    Ok([ensure(&stand_ins::PYTHON).await?, ensure(&stand_ins::POSTGRES).await?])
+    let python = ensure_archive(work, &stand_ins::PYTHON, |line| println!("   {line}")).await?;
+    Ok([python, postgres_archive(work).await?])
 }
 
 /// Builds `localhost/mariadb:11`, if it is missing.

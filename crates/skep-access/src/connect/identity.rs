@@ -15,7 +15,7 @@ const CERTIFICATE: &str = "swarm/certificates/swarm-node.crt";
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A manager's log has 64 MB or more, which a slow machine takes minutes to compress.
+/// The archive has the manager's log, which has 64 MB or more.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// Returns the path of a node's certificate in its machine.
