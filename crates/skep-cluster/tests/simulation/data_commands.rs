@@ -6,7 +6,7 @@ use serde_json::json;
 use skep_cluster::{
     Cluster, ClusterError,
     backup::{Backup, BackupKey, BackupRequest, VolumeRestoration},
-    backups::{Repository, Selector},
+    backups::Selector,
     change,
     connect::nodes::SwarmAccess,
     deployment::Deployment,
@@ -25,6 +25,7 @@ use crate::{
     images::IMAGE,
     planned::Runner,
     player::Player,
+    restores::open_repository,
 };
 
 const VOLUME: &str = "shop_data";
@@ -95,7 +96,7 @@ impl Player {
                 await_tasks(&self.open_cluster()?.manager(cancel).await?.0, cancel).await
             }
             DataCommand::RestoreVolume => {
-                let target = Repository::new("/backups", "restic@sha256:0", &[]);
+                let target = open_repository();
                 let volumes = &[VOLUME.into()];
                 let plan = VolumeRestoration::plan(
                     cluster,

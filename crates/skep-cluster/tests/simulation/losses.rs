@@ -10,9 +10,7 @@ use std::{collections::BTreeMap, sync::Arc, thread};
 
 use serde_json::{Value, json};
 use skep_cluster::{
-    Cluster, ClusterError, ClusterSpec,
-    backups::Repository,
-    change,
+    Cluster, ClusterError, ClusterSpec, change,
     connect::nodes::SwarmAccess,
     error::RecoveryError,
     file::UserEnvironment,
@@ -29,6 +27,7 @@ use crate::{
     history::Command,
     images::IMAGE,
     player::{Player, kill_after},
+    restores::open_repository,
     site::Site,
     variable,
     volumes::{Log, list_mounted},
@@ -132,7 +131,7 @@ impl Site {
             let cluster = self.open();
             let request =
                 ReplacementRequest::read(&cluster, names, None, user, options.clone(), context);
-            let repository = Repository::new("/backups", "restic@sha256:0", &[]);
+            let repository = open_repository();
             let request = Arc::new(Box::pin(request).await?.with_repository(repository));
             let change = change::replace_nodes(&cluster, &request, context);
             change.plan().await?;

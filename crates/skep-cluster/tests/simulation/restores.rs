@@ -5,7 +5,7 @@
 //! - The colleague's restore needs no `--force`, and brings all data back.
 //! - After that, no restore rewinds the cluster without `--force`.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, future::poll_fn, sync::Arc, task::Poll};
 
 use skep_cluster::{
     ClusterError, ClusterSpec,
@@ -32,7 +32,7 @@ use crate::{
 
 const WAYS: [&str; 3] = ["whole", "volume", "data only"];
 
-fn open_repository() -> Repository {
+pub(crate) fn open_repository() -> Repository {
     Repository::new("/backups", "restic@sha256:0", &[])
 }
 
@@ -75,11 +75,11 @@ impl Site {
     }
 
     /// Loads the dump of `worker1_db` in a running swarm, with one of the [`WAYS`].
-    async fn load_dump(&self, way: &str) -> Result<(), ClusterError> {
+    async fn load_dump(&self, way: &str, force: bool) -> Result<(), ClusterError> {
         let context = self.player.context(&self.cancel);
         let cluster = &self.open();
         match way {
-            "whole" => Box::pin(self.restore(true, true)).await,
+            "whole" => Box::pin(self.restore(force, true)).await,
             "volume" => {
                 let target = &open_repository();
                 let volumes = &["worker1_data".into()];
@@ -95,9 +95,9 @@ impl Site {
                 let stacks =
                     [Deployment::new(load_named_stack("worker1", file), Workflow::default())];
                 let backup = Box::pin(self.fetch_backup(true, false)).await?;
-                let forced = Permissions { force: true, takes_over: false };
+                let allowed = Permissions { force, takes_over: false };
                 self.show_and_execute(change::restore_data(
-                    cluster, &backup, &stacks, forced, context,
+                    cluster, &backup, &stacks, allowed, context,
                 ))
                 .await
             }
@@ -202,13 +202,41 @@ fn a_dump_that_fails_in_the_services_own_task_is_taken_back_too() {
             site.break_restore_command(true);
             let world = &site.player.bench.world;
             world.damage(&"worker1".parse().unwrap(), |guest| guest.volumes.loads_into_memory = 1);
-            let failed = Box::pin(site.load_dump(way)).await;
+            let failed = Box::pin(site.load_dump(way, true)).await;
             assert!(
                 matches!(failed, Err(ClusterError::RestoreCommand { .. })),
                 "{way}: {failed:?}"
             );
             assert!(site.has_data(&before).await, "{way}");
             assert!(!is_restoring(&site.open()), "{way}");
+        });
+    }
+}
+
+#[test]
+fn a_restore_that_is_killed_after_its_services_have_started_continues_without_force() {
+    for way in WAYS {
+        block_on(async {
+            let (site, saved) = Box::pin(Site::with_backup()).await;
+            let world = &site.player.bench.world;
+            let worker = &"worker1".parse().unwrap();
+            world.damage(worker, |guest| guest.volumes.loads_into_memory = 2);
+            // The stand-in has loaded the dump, and now the service's own task does.
+            let mut restore = Box::pin(site.load_dump(way, true));
+            poll_fn(|context| {
+                assert!(restore.as_mut().poll(context).is_pending(), "{way}");
+                let mut loads_left = 0;
+                world.damage(worker, |guest| loads_left = guest.volumes.loads_into_memory);
+                if loads_left == 0 { Poll::Ready(()) } else { Poll::Pending }
+            })
+            .await;
+            drop(restore);
+            assert!(is_restoring(&site.open()), "{way}");
+            let repeated = Box::pin(site.load_dump(way, false)).await;
+            repeated.unwrap_or_else(|error| panic!("{way}: {error:?}"));
+            assert!(!is_restoring(&site.open()), "{way}");
+            let saved = saved.into_iter().filter(|(name, _)| name == "worker1_data").collect();
+            assert!(site.has_data(&saved).await, "{way}");
         });
     }
 }

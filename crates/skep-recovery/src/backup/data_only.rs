@@ -17,7 +17,7 @@ use skep_access::{
     store::marks::{self, RestoreScope, Restoring},
 };
 use skep_context::Context;
-use skep_data::volumes::{VolumeFiles, label_node};
+use skep_data::volumes::VolumeFiles;
 use skep_deploy::{
     backups::{VolumeRecord, allow_take_over},
     deployment::{Deployment, check_isolable, list_services},
@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     Backup, ISOLATION, Storage,
-    dumps::{DumpLoad, DumpStore, fill_all, start_unfilled},
+    dumps::{DumpLoad, DumpStore, Pins, fill_all},
     index::Index,
     manifest::{describe_objects, list_objects},
     restore_mark::{self, is_held},
@@ -223,15 +223,10 @@ impl DataRestoration {
         self.parts.iter().filter_map(|one| one.loader.clone()).collect()
     }
 
-    /// It cannot be canceled, because the volumes only go back while their pins are held.
-    async fn set_pins(&self, access: &SwarmAccess, value: &str) -> Result<(), ClusterError> {
-        let lasting = &CancellationToken::new();
-        for part in self.parts.iter().filter(|one| one.is_pinned) {
-            let node = &access.find_node(&part.node)?.id;
-            let volumes = &[part.saved.name.clone()].into();
-            label_node(&access.manager, node, volumes, Some(value), lasting).await?;
-        }
-        Ok(())
+    fn to_pins<'a>(&'a self, access: &'a SwarmAccess) -> Pins<'a> {
+        let pinned = self.parts.iter().filter(|part| part.is_pinned);
+        let volumes = pinned.map(|part| (&*part.node, [part.saved.name.clone()].into())).collect();
+        Pins { access, volumes }
     }
 
     /// Restores the files of the volumes, and empties those that dumps fill.
@@ -318,7 +313,7 @@ impl DataRestoration {
             hold_copy(&access.manager, cancel).await?;
         }
         access.services().remove_stand_ins(cancel).await?;
-        self.set_pins(access, MOVING).await?;
+        self.to_pins(access).set(MOVING).await?;
         let pinned = self.parts.iter().filter(|one| one.is_pinned).map(|one| &one.saved.name);
         pin_services(access, &Vec::from_iter(pinned), cancel).await?;
         for (PlacedVolume { saved, node, .. }, files) in self.parts.iter().zip(staged) {
@@ -361,12 +356,7 @@ impl DataRestoration {
         let loads = Vec::from_iter(loads.into_values());
         let load = async {
             let fillings = fill_all(&loads, context).await?;
-            self.set_pins(access, HERE).await?;
-            let loaded = start_unfilled(&loads, &fillings, context).await;
-            if loaded.is_err() {
-                self.set_pins(access, MOVING).await?;
-            }
-            loaded
+            self.to_pins(access).start_services(&loads, &fillings, context).await
         };
         let loaded = Box::pin(load).await;
         Box::pin(self.go_back_on_error(cluster, loaded, context)).await?;
@@ -377,17 +367,21 @@ impl DataRestoration {
     }
 }
 
-/// Returns whether an interrupted run has replaced data by that of `backup`, and has not started its services.
+/// Returns whether an interrupted run has replaced data by that of `backup`.
 fn is_unfinished(
     cluster: &Cluster,
     backup: &Backup,
     access: &SwarmAccess,
 ) -> Result<bool, ClusterError> {
-    let mark = restore_mark::load(cluster)?;
-    let mark = mark.filter(|mark| mark.scope == RestoreScope::Data && mark.has_replaced);
+    if let Some(mark) = restore_mark::load(cluster)? {
+        return Ok(mark.scope == RestoreScope::Data
+            && mark.has_replaced
+            && mark.backup == backup.path);
+    }
+    // The first form of the mark may be stale, so the swarm decides.
     let is_waiting = backup.manifest.volumes.iter().any(|one| is_held(&access.nodes, &one.name));
     let first_form = marks::pending_dumps(cluster.home(), &cluster.record().name).get()?;
-    Ok(is_waiting && mark.or(first_form).is_some_and(|mark| mark.backup == backup.path))
+    Ok(is_waiting && first_form.is_some_and(|mark| mark.backup == backup.path))
 }
 
 /// What the user allows a restoration of data.

@@ -5,7 +5,10 @@
 //! start: release the pins ──► the service's own task loads a dump that has filled no volume
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    slice,
+};
 
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
@@ -79,16 +82,41 @@ pub(super) async fn fill_all(
     Ok(fillings)
 }
 
-/// Loads the dumps that have filled no volume, each in a task of its service.
-pub(super) async fn start_unfilled(
-    loads: &[DumpLoad<'_>],
-    fillings: &[Filling],
-    context: Context<'_>,
-) -> Result<(), ClusterError> {
-    for (load, filling) in loads.iter().zip(fillings).filter(|(_, one)| one.needs_task) {
-        Box::pin(load.start(filling, context)).await?;
+/// The pins of the volumes in a restore.
+pub(super) struct Pins<'a> {
+    pub(super) access: &'a SwarmAccess,
+    /// The volumes, with the name of their machine.
+    pub(super) volumes: Vec<(&'a str, BTreeSet<String>)>,
+}
+
+impl Pins<'_> {
+    /// It cannot be canceled, because the services must not stay stopped, and only volumes with a held pin go back.
+    pub(super) async fn set(&self, value: &str) -> Result<(), ClusterError> {
+        let lasting = &CancellationToken::new();
+        for (machine, volumes) in self.volumes.iter().filter(|(_, volumes)| !volumes.is_empty()) {
+            let node = &self.access.find_node(machine)?.id;
+            label_node(&self.access.manager, node, volumes, Some(value), lasting).await?;
+        }
+        Ok(())
     }
-    Ok(())
+
+    /// Lets the services start. A database that keeps its data elsewhere, as in memory, then loads its dump. If that
+    /// fails, the services stop again.
+    pub(super) async fn start_services(
+        &self,
+        loads: &[DumpLoad<'_>],
+        fillings: &[Filling],
+        context: Context<'_>,
+    ) -> Result<(), ClusterError> {
+        self.set(HERE).await?;
+        for (load, _) in loads.iter().zip(fillings).filter(|(_, filling)| filling.needs_task) {
+            if let Err(error) = Box::pin(load.load_in_own_task(context)).await {
+                self.set(MOVING).await?;
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl DumpLoad<'_> {
@@ -98,14 +126,14 @@ impl DumpLoad<'_> {
         let cancel = context.cancel;
         let client = self.access.services();
         let service = client.service(self.service, cancel).await?;
-        let groups = group_volumes(std::slice::from_ref(&service), &BTreeSet::new());
+        let groups = group_volumes(slice::from_ref(&service), &BTreeSet::new());
         let held = groups.first().map(|one| &one.volumes & &self.dump.volumes).unwrap_or_default();
         let mut filling =
             Filling { held, needs_task: !self.dump.is_addition, ..Filling::default() };
         if filling.held.is_empty() {
             return Ok(filling);
         }
-        self.set_pins(&filling.held, MOVING).await?;
+        self.to_pins(&filling.held).set(MOVING).await?;
         pin_services(self.access, &Vec::from_iter(&filling.held), cancel).await?;
         client.remove_stand_ins(cancel).await?;
         let mut volumes = Box::pin(self.open_volumes(&filling.held, context)).await?;
@@ -123,35 +151,23 @@ impl DumpLoad<'_> {
         Ok(filling)
     }
 
-    /// Lets the service start. A database that keeps its data elsewhere, as in memory, then loads the dump. If that
-    /// fails, the service stops again.
+    /// As [`Pins::start_services`], for this service alone.
     pub(crate) async fn start(
         &self,
         filling: &Filling,
         context: Context<'_>,
     ) -> Result<(), ClusterError> {
-        self.set_pins(&filling.held, HERE).await?;
-        if !filling.needs_task {
-            return Ok(());
-        }
-        let load = async {
-            let service = self.access.services().service(self.service, context.cancel).await?;
-            self.pipe_dump(&service, &service.id, &mut Watched::new(), context).await
-        };
-        let loaded = Box::pin(load).await;
-        if loaded.is_err() {
-            self.set_pins(&filling.held, MOVING).await?;
-        }
-        loaded
+        let pins = self.to_pins(&filling.held);
+        pins.start_services(slice::from_ref(self), slice::from_ref(filling), context).await
     }
 
-    async fn set_pins(&self, volumes: &BTreeSet<String>, value: &str) -> Result<(), ClusterError> {
-        if volumes.is_empty() {
-            return Ok(());
-        }
-        let node = &self.access.find_node(self.machine)?.id;
-        label_node(&self.access.manager, node, volumes, Some(value), &CancellationToken::new())
-            .await
+    async fn load_in_own_task(&self, context: Context<'_>) -> Result<(), ClusterError> {
+        let service = self.access.services().service(self.service, context.cancel).await?;
+        self.pipe_dump(&service, &service.id, &mut Watched::new(), context).await
+    }
+
+    fn to_pins(&self, volumes: &BTreeSet<String>) -> Pins<'_> {
+        Pins { access: self.access, volumes: vec![(self.machine, volumes.clone())] }
     }
 
     /// Waits until the service has stopped, and empties what a task or an interrupted run has written.
@@ -204,9 +220,9 @@ impl DumpLoad<'_> {
             let nodes = client.nodes(context.cancel).await?;
             let mut held = list_sources(&service.spec);
             held.retain(|volume| is_held(&nodes, volume));
-            self.set_pins(&held, HERE).await?;
+            self.to_pins(&held).set(HERE).await?;
             loaded = self.pipe_dump(service, &service.id, volumes, context).await;
-            self.set_pins(&held, MOVING).await?;
+            self.to_pins(&held).set(MOVING).await?;
         }
         loaded?;
         let stop = async {

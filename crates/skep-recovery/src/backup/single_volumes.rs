@@ -13,7 +13,7 @@ use skep_access::{
     store::marks::{self, EarlierData, RestoreScope, Restoring},
 };
 use skep_context::Context;
-use skep_data::volumes::{Depth, Inventory, VolumeFiles, VolumePlace, label_node};
+use skep_data::volumes::{Depth, Inventory, VolumeFiles, VolumePlace};
 use skep_deploy::backups::{BACKUP_JOB, Repository, Selector, VolumeRecord};
 use skep_node::backup::dumps::is_unrestarted;
 use skep_service::{
@@ -26,7 +26,7 @@ use skep_service::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    dumps::{DumpLoad, DumpStore, Filling, fill_all, start_unfilled},
+    dumps::{DumpLoad, DumpStore, Filling, Pins, fill_all},
     index::Index,
     restore_mark::{self, is_held},
     schedules::edit_held_volumes,
@@ -282,10 +282,10 @@ impl VolumeRestoration {
             })
         });
         unpinned.retain(|part| part.saved.iter().all(|one| !is_held(&access.nodes, &one.name)));
-        set_pins(access, unpinned, HERE).await?;
+        to_pins(access, unpinned).set(HERE).await?;
         client.pin_volumes(&self.group, cancel).await?;
         // Swarm stops the services while no node has their pin, as during a move.
-        set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
+        to_pins(access, &self.parts).set(MOVING).await?;
         for StagedVolume { node, record, files } in staged {
             restore_mark::replace_files(cluster, node, record, files, context).await?;
         }
@@ -294,13 +294,7 @@ impl VolumeRestoration {
         if fillings.iter().all(|one| !one.needs_task) {
             return Ok(());
         }
-        // A task needs all its volumes, and only those with a held pin go back.
-        set_pins(access, Vec::from_iter(&self.parts), HERE).await?;
-        let loaded = Box::pin(start_unfilled(loads, &fillings, context)).await;
-        if loaded.is_err() {
-            set_pins(access, Vec::from_iter(&self.parts), MOVING).await?;
-        }
-        loaded
+        Box::pin(to_pins(access, &self.parts).start_services(loads, &fillings, context)).await
     }
 
     /// Refuses dumps that have not brought back the volumes that the user has named.
@@ -358,7 +352,7 @@ impl VolumeRestoration {
         // With the mark, a recovery would take back the volumes that a kill has left held, but not the others.
         restore_mark::store(cluster, Some(mark).filter(|mark| !mark.volumes.is_empty())).await?;
         if is_whole {
-            set_pins(access, Vec::from_iter(&self.parts), HERE).await?;
+            to_pins(access, &self.parts).set(HERE).await?;
         }
         let evicted = access.services().restart_evicted(&self.group, lasting).await?;
         for part in &self.parts {
@@ -388,18 +382,12 @@ impl VolumeRestoration {
     }
 }
 
-/// It cannot be cancelled, because the services must not stay stopped.
-async fn set_pins(
-    access: &SwarmAccess,
-    parts: Vec<&RestoredPart>,
-    value: &str,
-) -> Result<(), ClusterError> {
-    let lasting = &CancellationToken::new();
-    for part in parts.into_iter().filter(|part| part.has_services) {
-        let node = &access.find_node(&part.node)?.id;
-        label_node(&access.manager, node, &part.list_volumes(), Some(value), lasting).await?;
-    }
-    Ok(())
+fn to_pins<'a>(
+    access: &'a SwarmAccess,
+    parts: impl IntoIterator<Item = &'a RestoredPart>,
+) -> Pins<'a> {
+    let used = parts.into_iter().filter(|part| part.has_services);
+    Pins { access, volumes: used.map(|part| (&*part.node, part.list_volumes())).collect() }
 }
 
 /// A volume whose new files are on its node.

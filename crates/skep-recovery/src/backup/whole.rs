@@ -151,7 +151,7 @@ impl Backup {
             note_loaded().await?;
         }
         Box::pin(load.start(&filling, context)).await?;
-        note_loaded().await
+        if filling.needs_task { note_loaded().await } else { Ok(()) }
     }
 }
 
