@@ -427,8 +427,7 @@ impl Deployment {
         let mut needs = Preparations::default();
         let mut warnings = Vec::new();
         if let Some(cluster) = &access.cluster {
-            if skep_access::store::marks::isolation(cluster.home(), &cluster.record().name).is_set()
-            {
+            if networks::is_isolated(cluster) {
                 check_isolable(&project)?;
             }
             needs =

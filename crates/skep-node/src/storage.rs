@@ -155,7 +155,8 @@ pub fn is_single_server(spec: &ServiceSpec) -> bool {
         && !is_own_service(spec)
 }
 
-fn is_own_service(spec: &ServiceSpec) -> bool {
+/// Returns whether a service belongs to one of skep's own stacks.
+pub fn is_own_service(spec: &ServiceSpec) -> bool {
     spec.labels.get(NAMESPACE_LABEL).is_some_and(|stack| OWN_STACKS.contains(&stack.as_str()))
 }
 

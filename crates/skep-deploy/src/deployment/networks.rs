@@ -3,9 +3,12 @@
 
 use serde_json::Value;
 use skep_access::{
-    ClusterError,
+    Cluster, ClusterError,
     connect::nodes::{NodeEngine, SwarmAccess},
-    store::network::{ENCRYPTED_OPTION, MTU_OPTION, NetworkSettings},
+    store::{
+        marks,
+        network::{ENCRYPTED_OPTION, MTU_OPTION, NetworkSettings},
+    },
 };
 use skep_service::{
     Kind, OWN_STACKS,
@@ -21,17 +24,22 @@ use crate::overlay::list_overlays;
 /// # Errors
 /// [`ClusterError::Guarded`] for a service in the network `host`, whose traffic no rule can tell from the engine's.
 pub fn check_isolable(project: &Project) -> Result<(), ClusterError> {
-    let unisolable = project.services.iter().find(|one| uses_host_network(&one.spec));
+    let unisolable = project.services.iter().find(|service| uses_host_network(&service.spec));
     match unisolable.filter(|_| !OWN_STACKS.contains(&&*project.stack)) {
-        Some(service) => Err(ClusterError::refusal(
-            format!(
-                "cannot isolate {} in this copy, because it uses the network `host`",
-                service.name
-            ),
-            "remove the service from the copy's Compose files, or restore with --allow-outgoing",
-        )),
+        Some(service) => Err(refuse_unisolable(&service.name)),
         None => Ok(()),
     }
+}
+
+pub(super) fn refuse_unisolable(service: &str) -> ClusterError {
+    ClusterError::refusal(
+        format!("cannot isolate {service} in this copy, because it uses a network of its host"),
+        "leave that service out of the copy, or restore with --allow-outgoing",
+    )
+}
+
+pub(super) fn is_isolated(cluster: &Cluster) -> bool {
+    marks::isolation(cluster.home(), &cluster.record().name).is_set()
 }
 
 /// Existing networks keep their options, so that older stacks can still be deployed. A revision `is_restored` with the

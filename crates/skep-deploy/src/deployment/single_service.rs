@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
+use skep_node::storage::is_own_service;
 use skep_service::{
     Services,
     api::{Mode, Service, ServiceSpec},
@@ -17,8 +18,8 @@ use skep_service::{
 };
 
 use super::{
-    Current, Deployment, ImagePull, Preparations, data::describe_downgrade, pins::list_desired,
-    restoration::check_earlier_image,
+    Current, Deployment, ImagePull, Preparations, data::describe_downgrade, networks,
+    pins::list_desired, restoration::check_earlier_image,
 };
 use crate::images::FoundImage;
 
@@ -81,7 +82,8 @@ impl ServicePlanner<'_> {
     /// Plans the change of a service from `before` to the JSON of a `ServiceSpec`. It may pull the new image.
     ///
     /// # Errors
-    /// [`ClusterError::Guarded`] if the service could not reach its data, or if a node that may have it is silent.
+    /// [`ClusterError::Guarded`] if the service could not reach its data, if a node that may have it is silent, or if a
+    /// copy cannot isolate the service.
     pub async fn plan(
         &self,
         before: Option<&Service>,
@@ -89,6 +91,13 @@ impl ServicePlanner<'_> {
     ) -> Result<ServiceData, ClusterError> {
         let old = before.map(|service| &service.spec);
         let new = read_spec(after);
+        let cancel = self.context.cancel;
+        if networks::is_isolated(self.cluster)
+            && !is_own_service(&new)
+            && !self.client.has_only_overlays(after, cancel).await?
+        {
+            return Err(networks::refuse_unisolable(&new.name));
+        }
         let is_replaced = old.is_none_or(|old| old.task_template != new.task_template);
         let grows = old.is_some_and(|old| count_replicas(&new) > count_replicas(old));
         let stops =
@@ -103,7 +112,6 @@ impl ServicePlanner<'_> {
         if !may_have_data || !(is_replaced || grows || stops) {
             return Ok(ServiceData::default());
         }
-        let cancel = self.context.cancel;
         let access = SwarmAccess::connect(self.client.engine(), Some(self.cluster), cancel).await?;
         let data = Box::pin(self.plan_on(&access, old, after)).await?;
         match ImagePull::run_all(&data.needs.pulls, self.context).await? {

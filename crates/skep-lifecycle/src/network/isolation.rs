@@ -7,8 +7,8 @@ use futures_util::future::try_join_all;
 use skep_access::{Cluster, ClusterError, MachineRecord, store::marks};
 use skep_context::Context;
 use skep_guest::Guest;
-use skep_node::OWN_STACKS;
-use skep_service::{Services, stack::NAMESPACE_LABEL};
+use skep_node::storage::is_own_service;
+use skep_service::Services;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -110,21 +110,11 @@ pub async fn remove_host_services(
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let cancel = context.cancel;
-    let networks: Vec<serde_json::Value> =
-        client.engine().get_json("/networks", &[], cancel).await?;
     for service in client.list(cancel).await? {
-        let is_own = service
-            .spec
-            .labels
-            .get(NAMESPACE_LABEL)
-            .is_some_and(|stack| OWN_STACKS.contains(&&**stack));
         let details = client.inspect(&service.id, cancel).await?;
-        let mut targets =
-            details["Spec"]["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
-        // The engine lists the swarm's network `host` with another ID, and all overlay networks with their own.
-        let is_overlay =
-            |id| networks.iter().any(|one| one["Id"] == id && one["Driver"] == "overlay");
-        if !is_own && targets.any(|one| !is_overlay(one["Target"].clone())) {
+        if !is_own_service(&service.spec)
+            && !client.has_only_overlays(&details["Spec"], cancel).await?
+        {
             client.remove(&service.id, cancel).await?;
             let text =
                 format!("this copy lacks {}, which uses a network of its host", service.spec.name);

@@ -213,6 +213,26 @@ impl Services {
         self.listed("/networks", filters, "list the networks", cancel).await
     }
 
+    /// Returns whether all networks in the JSON of a `ServiceSpec` are overlay networks.
+    ///
+    /// # Errors
+    /// [`ServiceError::Engine`].
+    #[doc(hidden)]
+    pub async fn has_only_overlays(
+        &self,
+        spec: &Value,
+        cancel: &CancellationToken,
+    ) -> Result<bool, ServiceError> {
+        // The engine lists the swarm's network `host` with another ID, and all overlay networks with their own.
+        let mut overlays = self.networks(&[], cancel).await?;
+        overlays.retain(|network| network.driver == "overlay");
+        let is_overlay = |target: &Value| {
+            overlays.iter().any(|network| *target == network.id.as_str() || *target == network.name)
+        };
+        let mut attachments = spec["TaskTemplate"]["Networks"].as_array().into_iter().flatten();
+        Ok(attachments.all(|attachment| is_overlay(&attachment["Target"])))
+    }
+
     /// Finds all networks in `names`, in this order.
     ///
     /// # Errors
