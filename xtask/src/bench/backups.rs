@@ -52,8 +52,8 @@ impl Bench<'_> {
         let read = self.run_script_with_tools("dumps", runs).await?;
         let mut figures = Vec::new();
         for (name, text, limits) in [
-            ("backup", "skep backup now", [9.0, 3.0]),
-            ("files", "skep backup restore --volume", [2.0, 2.0]),
+            ("backup", "skep backup now", [6.0, 2.5]),
+            ("files", "skep backup restore --volume", [1.6, 1.6]),
             ("dump", "skep backup restore --dump", [3.0, 2.0]),
         ] {
             for (rows, limit) in [1000, 2_000_000].into_iter().zip(limits) {
