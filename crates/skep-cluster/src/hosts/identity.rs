@@ -110,6 +110,13 @@ async fn select_by_hosts(
         .iter()
         .find(|cluster| hosts.iter().any(|host| has_host(cluster, host, &spec.user_ssh)))
     {
+        // If this store has met the new hosts during their restore, they did not have the swarm yet.
+        let swarm = &cluster.record().swarm;
+        for former in clusters.iter().filter(|other| other.home().id() != cluster.home().id()) {
+            if swarm.is_some() && former.record().swarm == *swarm {
+                forget_if_lost(former, file, context).await?;
+            }
+        }
         return Ok(cluster.home().clone());
     }
     // The hosts may have other addresses now. They are asked from another store, because connections belong to names.
@@ -123,10 +130,8 @@ async fn select_by_hosts(
         let mut own = clusters.iter().find(is_same);
         if own.is_none()
             && let Some(former) = clusters.iter().find(|one| existing.has_swarm_of(one))
-            && compare_origin(former, file, context).await? != Origin::OtherProject
-            && team::is_lost(former, context).await
+            && forget_if_lost(former, file, context).await?
         {
-            Box::pin(team::forget_lost(former, context)).await?;
             own = Some(former);
         }
         let store = own.map_or(vacant, |cluster| cluster.home().clone());
@@ -144,6 +149,20 @@ async fn select_by_hosts(
         }
     }
     Ok(vacant)
+}
+
+/// Forgets a cluster whose swarm now runs on the hosts of `file`, unless its own hosts respond. Returns whether it did.
+async fn forget_if_lost(
+    former: &Cluster,
+    file: &ClusterFile,
+    context: Context<'_>,
+) -> Result<bool, ClusterError> {
+    let is_lost = compare_origin(former, file, context).await? != Origin::OtherProject
+        && Box::pin(team::is_lost(former, context)).await;
+    if is_lost {
+        Box::pin(team::forget_lost(former, context)).await?;
+    }
+    Ok(is_lost)
 }
 
 /// Returns the store's cluster `name` if its hosts are lost, and `file` lists new ones for a restore.
