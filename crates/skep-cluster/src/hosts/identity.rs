@@ -2,7 +2,11 @@
 //!
 //! A store has one cluster of each name, so each further one is in a store of its own inside it.
 
-use skep_access::{Cluster, ClusterError, Home, store::user_ssh::UserSsh, team};
+use skep_access::{
+    Cluster, ClusterError, Home,
+    store::{marks, user_ssh::UserSsh},
+    team,
+};
 use skep_context::Context;
 use skep_lifecycle::machines::NewMachine;
 use skep_machine::ssh::Host;
@@ -110,10 +114,12 @@ async fn select_by_hosts(
         .iter()
         .find(|cluster| hosts.iter().any(|host| has_host(cluster, host, &spec.user_ssh)))
     {
-        // If this store has met the new hosts during their restore, they did not have the swarm yet.
-        let swarm = &cluster.record().swarm;
+        // If this store has met the new hosts during their restore, they did not have the swarm yet. A copy has that
+        // swarm too, but does not replace its original.
+        let is_copy = marks::isolation(cluster.home(), name).is_set();
+        let swarm = cluster.record().swarm.as_ref().filter(|_| !is_copy);
         for former in clusters.iter().filter(|other| other.home().id() != cluster.home().id()) {
-            if swarm.is_some() && former.record().swarm == *swarm {
+            if swarm.is_some() && former.record().swarm.as_ref() == swarm {
                 forget_if_lost(former, file, context).await?;
             }
         }
@@ -317,6 +323,33 @@ mod tests {
         let file = ClusterFile::read(path).unwrap();
         select_store(home, &"prod".parse().unwrap(), &file, user, Context::new(&events, &cancel))
             .await
+    }
+
+    #[tokio::test]
+    async fn a_silent_cluster_is_forgotten_for_its_successor_but_not_for_its_copy() {
+        for is_copy in [false, true] {
+            let root = tempfile::tempdir().unwrap();
+            let home = Home::open(Settings::of_test(root.path())).unwrap();
+            let path = root.path().join("skep.toml");
+            let name = "prod".parse().unwrap();
+            add_cluster(&home, FIRST, &path);
+            let inner = home.open_vacant_store(&name).unwrap();
+            add_cluster(&inner, SECOND, &path);
+            for store in [&home, &inner] {
+                let mut record = ClusterRecord::load(store, &name).unwrap().unwrap();
+                record.swarm = Some("same".into());
+                record.save(store).unwrap();
+            }
+            // Only a shared cluster can be lost.
+            fs::write(home.layout().cluster(&name).directory().join("shared.json"), "").unwrap();
+            if is_copy {
+                let isolated = marks::Isolated { swarm: "same".into() };
+                marks::isolation(&inner, &name).set(isolated).unwrap();
+            }
+            let selected = select(&home, &path, &describe_host(SECOND)).await.unwrap();
+            assert_eq!(selected.id(), inner.id());
+            assert_eq!(home.has_cluster(&name), is_copy);
+        }
     }
 
     #[tokio::test]
