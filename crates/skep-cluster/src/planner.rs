@@ -63,7 +63,7 @@ pub struct Preview {
     /// Those of the risks that are losses of data. The plan only runs if the user accepts them.
     pub losses: Vec<String>,
     /// The subjects of the risks that always need a confirmation.
-    pub(crate) confirmations: BTreeSet<String>,
+    pub(crate) confirmations: BTreeMap<String, String>,
     /// Why the plan will not run: it would replace the stack of another project.
     pub refusal: Option<Reason>,
     /// The services that lose tasks with removed machines. Only the plan that a cluster file is about to run has them.

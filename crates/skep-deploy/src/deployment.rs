@@ -15,6 +15,7 @@ mod binds;
 mod build;
 mod credentials;
 mod data;
+mod defaults;
 mod directories;
 mod down_nodes;
 mod dumps;
@@ -62,7 +63,6 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::build::Builder;
-pub(crate) use self::previous_versions::record_deployment;
 pub(crate) use self::pruning::{prune_nodes, remove_expired_images};
 pub(crate) use self::restoration::describe_migrations;
 #[doc(hidden)]
@@ -130,10 +130,7 @@ pub struct DeployOptions {
     /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. The caller then
     /// runs [`Preparations::copies`].
     pub copies_binds: bool,
-    /// Whether services get a health check and a log limit, and a rollback restores the whole stack. This is the key
-    /// `safe-deploy` of a cluster file.
-    pub has_safeguards: bool,
-    /// Whether the stack returns to its last good revision if its services do not converge.
+    /// Whether the stack returns to its last good revision if its services do not converge, as it does by default.
     pub rolls_back: bool,
     /// Whether the deployment follows an edit during a watch, and so gets no revision.
     #[doc(hidden)]
@@ -155,12 +152,6 @@ pub struct DeployOptions {
     pub has_backups: bool,
     /// Whether the user can be asked to add data of running services to the backups: directories, and files beside dumps.
     pub may_extend_backups: bool,
-    /// Whether a build that would copy a secret file is refused, instead of causing a warning.
-    #[doc(hidden)]
-    pub refuses_copied_secrets: bool,
-    /// Whether the nodes lose the images from registries that only expired revisions name.
-    #[doc(hidden)]
-    pub removes_expired_images: bool,
     /// The secret files of the whole cluster file.
     #[doc(hidden)]
     pub secret_files: Arc<SecretFiles>,
@@ -216,7 +207,8 @@ pub struct Preparations {
     pub confirmations: BTreeMap<String, String>,
     /// Further lines of the plan.
     pub(crate) notes: Vec<String>,
-    /// The services whose tasks are replaced anyway, so that another plan can give their data names and pins.
+    /// The services whose tasks are replaced anyway, so that another plan can give them names for their data, pins and
+    /// the defaults.
     renewed: BTreeSet<String>,
     /// A sentence for each volume whose old writers are stopped first.
     pub(crate) handovers: Vec<String>,
@@ -279,7 +271,7 @@ impl Deployment {
     /// Returns the commands that its [`plan`](Self::plan) may run on every node.
     #[doc(hidden)]
     pub fn list_host_queries(&self) -> Vec<Command> {
-        let limits_logs = self.options.has_safeguards && !self.options.has_engine_logging;
+        let limits_logs = self.gets_defaults() && !self.options.has_engine_logging;
         let commands = [
             limits_logs.then(log_limits::build_query),
             self.find_purpose().map(|_| Installation::build_query()),
@@ -310,14 +302,14 @@ impl Deployment {
         Self { resolve: self.resolve, options, ..Self::new(project, workflow) }
     }
 
-    /// Returns a deployment that pins its data, and only looks up changed images.
+    /// Returns a deployment that pins its data, is rolled back if it fails, and only looks up changed images.
     pub fn new(project: Project, workflow: Workflow) -> Self {
         let builds = build::ImageBuild::list(&workflow.builds);
         Self {
             project,
             resolve: ResolveImage::Changed,
             pins_volumes: true,
-            options: DeployOptions::default(),
+            options: DeployOptions { rolls_back: true, ..DeployOptions::default() },
             workflow,
             builds,
             lacks_program: false,
@@ -460,15 +452,16 @@ impl Deployment {
         let images = Box::pin(self.choose_images(current, host, &built, loaded, cancel)).await?;
         warnings.extend(images.warnings);
         needs.unanswered.extend(images.unanswered);
-        if self.plan_safeguards(&mut project, current) {
-            Box::pin(self.limit_logs(&mut project, current, cancel)).await?;
-        }
+        let defaults = &mut defaults::Defaults::read(access, renewed, cancel).await?;
+        self.configure_entrances(&mut project, current, defaults);
+        Box::pin(self.limit_logs(&mut project, current, defaults, cancel)).await?;
         let choices = images.choices;
         let built = choices.iter().filter_map(images::ImageChoice::to_processor).collect();
         processors::exclude_processors(&mut project, &built, &access.nodes, &current.services);
         let placed = self.place_data(&mut project, current, &choices, renewed, &mut needs, cancel);
         warnings.extend(Box::pin(placed).await?);
-        let checks = self.plan_health_checks(&mut project, current, &choices, &mut needs, cancel);
+        let checks =
+            self.plan_health_checks(&mut project, current, &choices, defaults, &mut needs, cancel);
         warnings.extend(Box::pin(checks).await?);
         Box::pin(self.plan_own_stack(&mut project, current, &mut needs, cancel)).await?;
         Box::pin(self.check_new_entrances(current, &needs, cancel)).await?;
@@ -485,6 +478,7 @@ impl Deployment {
         if renewed.is_empty() {
             needs.renewed =
                 Box::pin(self.list_renewed(&plan, &project, current, &choices, cancel)).await?;
+            needs.renewed.extend(defaults.list_due(&plan));
             if !needs.renewed.is_empty() {
                 return Ok((plan, needs));
             }

@@ -49,14 +49,13 @@ struct Endpoint {
 }
 
 /// Checks the traffic between all active hosts, unless each has passed before. A fault is an error before the first
-/// deployment of a stack that `has_safeguards`. Otherwise it is a warning, so that it never prevents a fix or a rollback.
+/// deployment of a stack. Otherwise it is a warning, so that it never prevents a fix or a rollback.
 ///
 /// # Errors
 /// [`ClusterError::Guarded`] with the port or the MTU; [`ClusterError::Cancelled`].
 pub async fn check_overlay(
     access: &SwarmAccess,
     plan: &Plan,
-    has_safeguards: bool,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
     let nodes = list_active(access);
@@ -65,9 +64,8 @@ pub async fn check_overlay(
     if !has_hosts || nodes.len() < 2 {
         return Ok(());
     }
-    let is_first =
+    let is_required =
         plan.steps.iter().all(|step| step.kind != Kind::Service || step.action == Action::Create);
-    let is_required = has_safeguards && is_first;
     let timeout = scaled(if is_required { REQUIRED_TIMEOUT } else { OPTIONAL_TIMEOUT });
     match find_fault(access, &nodes, timeout, context).await {
         Ok(None) | Err(ClusterError::NoLogin { .. }) => {}

@@ -65,8 +65,6 @@ pub struct Checkout {
     /// Absolute, and without links. It is empty for a desired state that has no file.
     pub path: PathBuf,
     pub source: Source,
-    /// The value of the key `confirm-risks`.
-    pub confirms_risks: bool,
 }
 
 /// Whose a stack is, seen from a checkout.
@@ -83,7 +81,7 @@ enum Owner {
 impl Checkout {
     /// Reads the repository of the file at `path`, if it is in one.
     pub async fn read(path: PathBuf, source: Source, cancel: &CancellationToken) -> Self {
-        let mut checkout = Self { path, source, confirms_risks: false };
+        let mut checkout = Self { path, source };
         checkout.source.repository = Box::pin(checkout.read_repository(cancel)).await;
         checkout
     }

@@ -54,6 +54,9 @@ pub use self::{
 /// Where the proxy has its volume.
 pub(crate) const VOLUME: &str = "/data";
 
+/// Each request has a connection of its own, whose port could otherwise stay in use for a minute.
+pub(crate) const REUSES_PORTS: (&str, &str) = ("net.ipv4.tcp_tw_reuse", "1");
+
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 /// The proxy of a cluster file.
@@ -71,18 +74,11 @@ pub struct Proxy {
     pub routes: Vec<Route>,
     /// The networks of load balancers, whose `X-Forwarded-*` headers are passed on.
     pub trusted_proxies: Vec<IpNet>,
-    /// Whether it gets the settings that would replace the task of an existing proxy. This is the key `safe-deploy`.
-    #[doc(hidden)]
-    pub has_safeguards: bool,
     /// The machines at which clients arrive. Without any, the proxy has one entrance, which skep chooses.
     pub nodes: Vec<String>,
     /// Whether the `trusted_proxies` may send the client's address with the PROXY protocol.
     pub accepts_proxy_protocol: bool,
-    /// Whether its kernel abandons a dead host after 25 s, which replaces the task of an existing proxy. This is part
-    /// of the key `edition`.
-    #[doc(hidden)]
-    pub limits_retransmissions: bool,
-    /// Whether it logs requests. `None` keeps the setting of a running proxy, and a new one does not log.
+    /// Whether it logs requests. `None` means that it does, and that beginning to log is no difference in a plan.
     pub logs_requests: Option<bool>,
 }
 
@@ -95,10 +91,8 @@ impl Default for Proxy {
             https_port: 443,
             routes: Vec::new(),
             trusted_proxies: Vec::new(),
-            has_safeguards: false,
             nodes: Vec::new(),
             accepts_proxy_protocol: false,
-            limits_retransmissions: false,
             logs_requests: None,
         }
     }

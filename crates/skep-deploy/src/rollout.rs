@@ -19,7 +19,6 @@ use std::{
     time::SystemTime,
 };
 
-use futures_util::future::OptionFuture;
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_machine::HostEngine;
@@ -43,8 +42,7 @@ use crate::{
     alerts::ALERTS_STACK,
     backups::BACKUP_STACK,
     deployment::{
-        Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_deployment,
-        remove_expired_images,
+        Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, remove_expired_images,
     },
     earlier_releases::exclude_earlier_releases,
     images::{ImageSource, ImageTransfer},
@@ -211,22 +209,21 @@ impl Rollout {
         observer(RolloutEvent::Planned(self));
     }
 
-    /// Records the versions that are about to be replaced, for a rollback of the stack, and where the new ones are from.
+    /// Records where the new version of the stack is from.
     ///
     /// # Errors
     /// [`ClusterError::Engine`], [`ClusterError::Store`].
     pub async fn record(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
         let Some(cluster) = &self.access.cluster else { return Ok(()) };
         let checkout = self.deployment.options.checkout.as_deref();
-        let is_rollback = self.restores().is_some();
-        exclude_earlier_releases(cluster, &self.deployment.project)?;
-        if is_rollback {
+        exclude_earlier_releases(cluster.home(), cluster.record())?;
+        if self.restores().is_some() {
             record_rollback(cluster, &self.plan)?;
         } else {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
         }
         record_services(cluster, &self.deployment.project)?;
-        record_deployment(cluster, &self.access.manager, &self.plan, is_rollback, cancel).await
+        skep_access::team::publish_state(cluster.home(), &cluster.record().name).await
     }
 
     /// Creates and updates the objects. `now` tells the time.
@@ -340,12 +337,10 @@ impl Rollout {
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
         let options = &self.deployment.options;
-        let expired = options
-            .removes_expired_images
-            .then(|| Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel)));
+        let expired = Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel));
         let unused = Box::pin(prune_nodes(&self.access, &self.plan, options.copies_binds, cancel));
         // Expired images only take space, and the deployment has warned of a history that cannot be read.
-        tokio::join!(OptionFuture::from(expired), unused).1
+        tokio::join!(expired, unused).1
     }
 
     /// Returns the services that this rollout has updated, and that have neither failed nor been rolled back.

@@ -30,7 +30,7 @@ pub fn has_jobs(project: &Project) -> bool {
 pub fn build_project() -> Result<Project, ClusterError> {
     let mut cron = json!({
         "image": EMPTY_IMAGE,
-        // Otherwise projects with and without `safe-deploy` would change the limit in turn.
+        // The limit also holds on engines with other defaults.
         "logging": {"driver": "json-file", "options": {"max-size": "10m", "max-file": "3"}},
         "deploy": {"mode": "global"},
     });

@@ -15,6 +15,9 @@ pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
 /// The label of a service whose update settings skep has chosen for one quick update.
 pub(crate) const QUICK_LABEL: &str = "skep.quick-update";
 
+/// Labels that are no difference. Services that an earlier release has deployed can have the second one.
+const IGNORED_LABELS: [&str; 2] = [PREVIOUS_IMAGE_LABEL, "skep.https.monitored"];
+
 /// The lists of a container's files, each with the key of an object's name, and the object's kind.
 const FILES: [(&str, &str, &str); 2] =
     [("Secrets", "SecretName", "secret"), ("Configs", "ConfigName", "config")];
@@ -174,7 +177,9 @@ pub(crate) fn diff_specs(old: &Value, new: &Value) -> Vec<Change> {
     let mut fields: Vec<_> = left.keys().chain(right.keys()).cloned().collect();
     fields.sort();
     fields.dedup();
-    fields.retain(|field| field.strip_prefix("Labels.") != Some(PREVIOUS_IMAGE_LABEL));
+    fields.retain(|field| {
+        field.strip_prefix("Labels.").is_none_or(|one| !IGNORED_LABELS.contains(&one))
+    });
     let change = |field: String| {
         let (old, new) = (left.get(&field).cloned(), right.get(&field).cloned());
         let change = (old != new).then_some(Change { field, old, new })?;

@@ -33,10 +33,6 @@ const REUSE_LABEL: &str = "skep.https.reuse-connections";
 #[doc(hidden)]
 pub const HEALTH_PATH_LABEL: &str = site::HEALTH_PATH_LABEL;
 
-/// Marks a service whose server errors are a problem for monitoring. It is a label, because a monitor needs no cluster file.
-#[doc(hidden)]
-pub const MONITORED_LABEL: &str = "skep.https.monitored";
-
 /// The host names of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

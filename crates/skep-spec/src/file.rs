@@ -27,7 +27,7 @@ pub(crate) use self::host::ResolvedHost;
 pub(crate) use self::{
     alerts::WrittenFormat,
     backup::WrittenBackup,
-    document::{Document, EDITION},
+    document::Document,
     node::{DEFAULT_MANAGERS, DEFAULT_WORKERS, list_addresses, list_engine_versions},
     proxy::WrittenProxy,
     stack::{WrittenRules, WrittenStack},
@@ -176,6 +176,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn retired_keys_only_load_with_the_values_that_are_now_the_rule() {
+        let retired = "edition = 2027\nsafe-deploy = true # A comment.\nconfirm-risks = true\n";
+        assert_eq!(File::parse(&format!("{retired}name = 'a'")), File::parse("name = 'a'"));
+        for (text, advice) in [
+            ("safe-deploy = false", "`auto-rollback = false`"),
+            ("confirm-risks = false", "--yes"),
+            ("edition = 2028", "delete the key"),
+        ] {
+            let error = File::parse(text).unwrap_err().to_string();
+            assert!(error.contains(advice), "{error}");
+        }
+    }
+
     /// The file is still valid if all keys are uncommented.
     #[test]
     fn the_file_to_begin_with_is_one() {
@@ -201,8 +215,6 @@ mod tests {
             "stack",
             "project",
             "protect",
-            "confirm-risks",
-            "safe-deploy",
             "auto-rollback",
             "known-hosts",
             "proxy",

@@ -22,19 +22,18 @@ use skep_access::{Cluster, ClusterError, ClusterRecord, Home, engine_versions::E
 use skep_context::Context;
 use skep_deploy::deployment::Deployment;
 use skep_machine::DriverKind;
-use skep_model::{ClusterName, Reason};
+use skep_model::ClusterName;
 use skep_pki::{CaCertificate, CaCertificates, MAX_FILE, Purpose};
 use skep_read::limit;
 use skep_service::{
-    routes::{MONITORED_LABEL, PROXY_STACK},
+    routes::PROXY_STACK,
     stack::{ComposeFile, LoadOptions, Rules, StackInput, Unsupported, Variables},
 };
 
 use crate::{
     Certificates, ClusterSpec, cluster,
     file::{
-        Document, EDITION, File, FileError, WrittenRules, WrittenStack, list_addresses,
-        list_engine_versions,
+        Document, File, FileError, WrittenRules, WrittenStack, list_addresses, list_engine_versions,
     },
     resolve_mounts,
     secrets::Keyring,
@@ -141,16 +140,6 @@ impl ClusterFile {
     /// Returns the value of `protect`.
     pub fn protects(&self) -> Option<bool> {
         self.document.protect
-    }
-
-    /// Returns the value of `safe-deploy`.
-    pub fn deploys_safely(&self) -> Option<bool> {
-        self.document.safe_deploy
-    }
-
-    /// Returns whether the file has the key `edition`.
-    pub fn has_edition(&self) -> bool {
-        self.document.has_edition()
     }
 
     /// Returns the path of `known-hosts`.
@@ -294,8 +283,7 @@ impl ClusterFile {
         let checkout = Arc::new(checkout);
         for Deployment { options, .. } in &mut deployments {
             options.checkout = Some(checkout.clone());
-            options.has_safeguards = self.deploys_safely() == Some(true);
-            options.rolls_back = file.auto_rollback.unwrap_or(options.has_safeguards);
+            options.rolls_back = file.auto_rollback.unwrap_or(true);
         }
         Ok(ClusterSpec {
             protects: self.protects(),
@@ -360,30 +348,14 @@ impl ClusterFile {
             options.has_private_nodes &= !is_public;
             options.warns_of_default_env =
                 is_public && !stack.env_file.iter().any(|path| path.ends_with(".env"));
-            options.reads_pull_policy = true;
-            let (mut project, mut workflow) = access.load_stack(name, &input, context).await?;
-            for service in project.services.iter_mut().filter(|_| self.document.has_edition()) {
-                if service.find_served_route().is_some() {
-                    service.spec["Labels"][MONITORED_LABEL] = "true".into();
-                }
-            }
+            let (project, mut workflow) = access.load_stack(name, &input, context).await?;
             if self.pulls {
                 workflow.always_pulled =
                     project.services.iter().map(|one| one.name.clone()).collect();
-            } else if !self.document.has_edition() && !workflow.always_pulled.is_empty() {
-                let services =
-                    Vec::from_iter(std::mem::take(&mut workflow.always_pulled)).join(", ");
-                let text = format!(
-                    "`pull_policy: always` of {services} is ignored, so a tag that has moved is not deployed"
-                );
-                let fix =
-                    format!("use --pull, or add `edition = {EDITION}` to {}", self.path.display());
-                context.events.warn("", Reason::new(text, fix.into()));
             }
             let mut deployment = Deployment::new(project, workflow);
             deployment.pins_volumes = stack.pin_volumes.unwrap_or(true);
             deployment.options.copies_binds = stack.copy_binds;
-            deployment.options.removes_expired_images = self.document.has_edition();
             deployments.push(deployment);
         }
         Ok(deployments)

@@ -4,16 +4,10 @@ use std::path::Path;
 
 use skep_access::{Cluster, ClusterError, Home};
 use skep_deploy::{images::short_digest, ownership::find_project_of_file};
-use toml_edit::Value;
 
-use crate::{
-    ClusterFile,
-    discover::name_after,
-    file::{EDITION, Editor},
-    origin::locate,
-};
+use crate::{ClusterFile, discover::name_after, file::Editor, origin::locate};
 
-/// Adds `edition`, `project`, `confirm-risks`, `safe-deploy` and `secret-recipients` to the text of a new file at `path`.
+/// Adds `project` and `secret-recipients` to the text of a new file at `path`.
 /// `entropy` must differ from call to call.
 ///
 /// # Errors
@@ -37,34 +31,16 @@ pub fn add_project_keys(
     let recipients = format!("{}.recipients", path.file_stem().unwrap_or_default().display());
     let mut editor =
         Editor::parse(text).map_err(|error| ClusterError::request(error.to_string()))?;
-    let keys: [(_, Value, _); 5] = [
-        (
-            "edition",
-            i64::from(EDITION).into(),
-            "Follow the defaults of this year. Later releases of skep keep them.",
-        ),
-        (
-            "project",
-            known.unwrap_or_else(new).into(),
-            "This file only changes the stacks of its own project. Give a copy for another project another value.",
-        ),
-        (
-            "confirm-risks",
-            true.into(),
-            "Ask before a deployment undoes that of a colleague, or starts a service without its data.",
-        ),
-        (
-            "safe-deploy",
-            true.into(),
-            "Check that new tasks answer, roll back a deployment that fails, and limit the size of logs.",
-        ),
-        (
-            "secret-recipients",
-            recipients.into(),
-            "Decrypt secrets and env files named *.age. This file lists the public keys for which they are encrypted.",
-        ),
-    ];
-    keys.into_iter().for_each(|(key, value, comment)| editor.add_described(key, value, comment));
+    editor.add_described(
+        "project",
+        known.unwrap_or_else(new),
+        "Give a copy of this file for another project another value.",
+    );
+    editor.add_described(
+        "secret-recipients",
+        recipients,
+        "The public keys for which secrets and env files named *.age are encrypted.",
+    );
     Ok(editor.to_string())
 }
 

@@ -62,7 +62,7 @@ pub(crate) fn jobs_run_once_despite_faults() {
     let image = BaseImage::import(&lab, "docker-cli");
     let session = Session::new(&lab, "shop", &format!("export BASE={}\n{JOB_FUNCTIONS}", image.0));
     let file = format!(
-        "name = '{}'\ndriver = 'container'\nsafe-deploy = true\nscheduler.image = '{}'\n\
+        "name = '{}'\ndriver = 'container'\nscheduler.image = '{}'\n\
          node = [{{name = 'manager', role = 'manager', count = 3, labels = {{}}}}]\n\
          stack.shop.compose = ['compose.yaml']",
         lab.cluster(),

@@ -82,7 +82,7 @@ services:
     deploy: {endpoint_mode: dnsrr, placement: {constraints: [node.hostname == web1]}}
 configs: {Caddyfile: {file: Caddyfile}, shop.pem: {file: shop.pem}, shop.key: {file: shop.key}}
 END
-printf 'name = "prod"\ndriver = "ssh"\nknown-hosts = "known_hosts"\nedition = 2027\nsafe-deploy = true\n' >skep.prod.toml
+printf 'name = "prod"\ndriver = "ssh"\nknown-hosts = "known_hosts"\n' >skep.prod.toml
 printf '[[node]]\nname = "%s"\nhost = "ann@%s"\nkey = "%s"\nrole = "manager"\n' \
     web1 "$1" "$HOST_KEY" web2 "$2" "$HOST_KEY" web3 "$3" "$HOST_KEY" >>skep.prod.toml
 skep file pin >&2

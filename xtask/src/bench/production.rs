@@ -65,11 +65,11 @@ impl Bench<'_> {
             &first,
             2.0,
         )];
-        let [open, closed, plain, safe, crash, loads] =
-            ["open ", "closed ", "plain ", "safe ", "undo-crash ", "loads "].map(|name| {
+        let [open, closed, good, crash, loads] =
+            ["open ", "closed ", "good ", "undo-crash ", "loads "].map(|name| {
                 median(&Vec::from_iter(values(name).filter_map(|value| value.parse().ok())))
             });
-        println!("a good release: {plain} ms, and {safe} ms with safe-deploy");
+        println!("a good release: {good} ms");
         println!("a plan: {open} ms, and {closed} ms with the firewall");
         figures.extend([
             Figure::new(
@@ -77,12 +77,6 @@ impl Bench<'_> {
                 Unit::Ratio,
                 closed / open,
                 1.2,
-            ),
-            Figure::new(
-                "a good release: added by safe-deploy".into(),
-                Unit::Milliseconds,
-                safe - plain,
-                2000.0,
             ),
             Figure::new(
                 "a crashing release: reported and undone".into(),

@@ -40,10 +40,7 @@ END
 serve='exec httpd -f -h /www'
 
 release setup "$serve" 0
-for _ in $(seq "$runs"); do release plain "$serve" 0; done
-sed -i '1i safe-deploy = true' skep.prod.toml
-release setup "$serve" 0
-for _ in $(seq "$runs"); do release safe "$serve" 0; done
+for _ in $(seq "$runs"); do release good "$serve" 0; done
 
 # A probe ends with the first update of its service, which is before the rollback. The probes therefore follow a service
 # that never changes, and request a path of `web`.

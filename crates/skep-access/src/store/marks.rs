@@ -8,7 +8,7 @@
 //! | [`clone`] | a clone has not run yet, so its schedules are not suspended | `machines::clone_secrets` |
 //! | [`command`] | an `up` or `down` was not completed | `recovery::unfinished` |
 //! | [`creation`] | a machine is being created individually | `machines::create` |
-//! | [`deployment`] | the versions that the last deployment of a stack replaced; it stays | `deployment::previous_versions` |
+//! | [`defaults`] | the cluster has defaults that earlier releases would undo, so they refuse it; it stays | `earlier_releases` |
 //! | [`drained`] | the node is drained for a restart, with its previous availability | `restarts::drained` |
 //! | [`engine`] | the engine that a machine gets instead of the default; it stays | `machines::engine_versions` |
 //! | [`foreign_login`] | the host's login is still that of the colleague who has added it | `machines::attach` |
@@ -18,7 +18,6 @@
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
-//! | `proxy` | the proxy has had rules or several entrances, so earlier releases refuse the cluster; it stays | `earlier_releases` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
 //! | [`registry`] | the registry is being created or removed | `images::registry` |
 //! | `replacement` | machines are being replaced, with the place and the source of each volume | `recovery::replacement` |
@@ -137,10 +136,9 @@ pub fn certificate_orders(home: &Home) -> Mark<CertificateOrders> {
     Mark::at(home.layout().root().join("certificate-orders.json"))
 }
 
-/// Returns the mark of a proxy that an earlier release would rob of its rules or entrances.
-#[doc(hidden)]
-pub fn proxy(home: &Home, cluster: &ClusterName) -> Mark {
-    Mark::in_cluster(home, cluster, "proxy.json")
+/// Returns the mark of a shared cluster whose defaults an earlier release would undo.
+pub fn defaults(home: &Home, cluster: &ClusterName) -> Mark {
+    Mark::in_cluster(home, cluster, "defaults.json")
 }
 
 /// The kind of a command for a whole cluster.
@@ -180,18 +178,6 @@ pub fn command(directory: &Path) -> Mark<Command> {
 /// Returns the mark of an individual machine's creation. It is set before the record names the machine.
 pub fn creation(home: &Home, cluster: &ClusterName, machine: &MachineName) -> Mark {
     Mark::at(home.layout().cluster(cluster).making(machine))
-}
-
-/// The last deployment of a stack.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Deployed {
-    /// Digests of the services' specifications before it.
-    pub replaced: Vec<String>,
-}
-
-/// The mark of a stack's last deployment.
-pub fn deployment(home: &Home, cluster: &ClusterName, stack: &str) -> Mark<Deployed> {
-    Mark::at(home.layout().cluster(cluster).directory().join(format!("stack-{stack}.json")))
 }
 
 /// The mark of where a cluster's stacks are from. It is named like the mark of a stack, because releases that do not know it

@@ -66,17 +66,7 @@ impl NetworkSettings {
     /// [`StoreError`].
     pub fn save(&self, home: &Home, cluster: &ClusterName) -> Result<(), StoreError> {
         let mark = Self::mark(home, cluster);
-        // A mark stays, because it also keeps releases without schedules away.
         if *self == Self::default() && !mark.is_set() { Ok(()) } else { mark.set(self.clone()) }
-    }
-
-    /// Writes the mark with the default settings, unless it exists.
-    ///
-    /// # Errors
-    /// [`StoreError`].
-    pub fn create_mark(home: &Home, cluster: &ClusterName) -> Result<(), StoreError> {
-        let mark = Self::mark(home, cluster);
-        if mark.is_set() { Ok(()) } else { mark.set(Self::default()) }
     }
 
     fn mark(home: &Home, cluster: &ClusterName) -> Mark<Self> {

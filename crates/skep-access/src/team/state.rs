@@ -25,11 +25,13 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 8] = [
+const CLUSTER_FILES: [&str; 9] = [
+    "defaults.json",
     "isolation.json",
     "last-backup.json",
     "network.json",
     "protected.json",
+    // Only earlier releases have written this one.
     "proxy.json",
     "recovery.json",
     "replacement.json",

@@ -131,6 +131,9 @@ pub struct DeployArgs {
     /// Keep services on the nodes of their data
     #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
     pub pin_volumes: bool,
+    /// Roll the stack back if the deployment fails
+    #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
+    pub auto_rollback: bool,
     /// Send registry credentials to the nodes
     ///
     /// From docker's configuration and its credential helpers.

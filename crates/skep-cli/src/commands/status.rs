@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use skep_cluster::{
     Cluster,
-    state::{readings::take_readings_for, status::status as look},
+    state::{readings::take_readings, status::status as look},
 };
 use skep_model::Reading;
 use skep_service::Services;
@@ -69,10 +69,7 @@ async fn print_readings(
     cluster: &Cluster,
     args: view::Status,
 ) -> Result<Vec<Reading>, Failure> {
-    // The checks need no valid file.
-    let file = context.selection.cluster_with_file(None).ok().and_then(|(_, file)| file);
-    let readings =
-        take_readings_for(cluster, file.as_ref(), args.max_backup_age, &context.cancel).await;
+    let readings = take_readings(cluster, args.max_backup_age, &context.cancel).await;
     match args.format {
         _ if args.quiet => {}
         StatusFormat::Json => print_json("checks", &readings)?,

@@ -259,11 +259,8 @@ impl UpPlan {
             return Ok(());
         };
         let cluster = Cluster::new(&self.home, record);
-        let mut stacks = Vec::new();
-        for project in self.list_unchanged() {
-            exclude_earlier_releases(&cluster, project)?;
-            stacks.push(project.stack.clone());
-        }
+        exclude_earlier_releases(&self.home, cluster.record())?;
+        let stacks = Vec::from_iter(self.list_unchanged().iter().map(|one| one.stack.clone()));
         record_unchanged_stacks(&cluster, checkout, &stacks, context.cancel).await?;
         self.list_unchanged()
             .into_iter()

@@ -203,22 +203,9 @@ impl SwarmServices {
             .with_all_results()
     }
 
-    /// Rolls back the services that [`plan_rollback`] selects, which may be none.
-    pub fn roll_back_stack<'a>(
-        &'a self,
-        stack: &'a str,
-        wait: RollbackWait,
-        context: Context<'a>,
-    ) -> Change<'a, Vec<Made>> {
-        let planner = move || self.plan_previous_versions(stack, wait, context);
-        Change::new(self.create_executor(context), planner).with_all_results()
-    }
-
     /// Returns a stack to its [revision](skep_deploy::revisions) `to`, or else to the last one that worked. Runs no job.
     ///
-    /// Without `to`, services are only created and removed if the stack was deployed with
-    /// [safeguards](skep_deploy::deployment::DeployOptions::has_safeguards). Another stack is rolled back as by
-    /// [`roll_back_stack`](Self::roll_back_stack), unless that would restore a failed version.
+    /// In a stack without revisions, the services that [`plan_rollback`] selects get their previous version.
     pub fn restore_stack<'a>(
         &'a self,
         stack: &'a str,
@@ -257,8 +244,7 @@ impl SwarmServices {
         wait: RollbackWait,
         context: Context<'_>,
     ) -> Result<Vec<Phase>, ClusterError> {
-        let due = plan_rollback(self.cluster.as_ref(), self.client.engine(), stack, context.cancel)
-            .await?;
+        let due = plan_rollback(self.client.engine(), stack, context.cancel).await?;
         let all = self.client.list(context.cancel).await?;
         let services =
             due.iter().filter_map(|(_, id)| all.iter().find(|one| one.id == *id).cloned());

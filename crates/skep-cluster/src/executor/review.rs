@@ -1,7 +1,7 @@
 //! The guards that concern the user: ownership, `protect`, warnings and questions. The guard of the quorum is in
 //! `clearance.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use skep_access::ClusterError;
 use skep_deploy::{
@@ -31,11 +31,10 @@ pub(crate) struct Review {
     /// Whether it needs a confirmation even without risks.
     loses: bool,
     risks: Vec<String>,
-    confirms_risks: bool,
     /// The data that services would start without.
     losses: Vec<String>,
-    /// The subjects of the risks that always need a confirmation.
-    confirmations: BTreeSet<String>,
+    /// The risks that have a subject, such as a service, by that subject.
+    confirmations: BTreeMap<String, String>,
     warnings: Vec<String>,
     preview: Option<Preview>,
 }
@@ -57,7 +56,7 @@ impl Review {
     fn add_needs(&mut self, needs: &Preparations) {
         self.risks.extend(needs.list_risks());
         self.losses.extend(needs.losses.clone());
-        self.confirmations.extend(needs.confirmations.keys().cloned());
+        self.confirmations.extend(needs.confirmations.clone());
     }
 
     pub(crate) fn of_preview(spec: &ClusterSpec, preview: &Preview) -> Self {
@@ -69,7 +68,6 @@ impl Review {
             protects: spec.protects == Some(true),
             loses,
             risks: preview.risks.clone(),
-            confirms_risks: spec.checkout.as_ref().is_some_and(|one| one.confirms_risks),
             losses: preview.losses.clone(),
             confirmations: preview.confirmations.clone(),
             warnings: preview.doubts.clone(),
@@ -78,12 +76,10 @@ impl Review {
     }
 
     pub(super) fn of_rollout(deployment: &Deployment, rollout: &Rollout) -> Self {
-        let checkout = deployment.options.checkout.as_deref();
         let mut review = Self {
             deletes: deployment.options.prunes
                 && rollout.describe_changes().iter().any(StackChange::removes_service),
             protects: rollout.is_protected(),
-            confirms_risks: checkout.is_some_and(|one| one.confirms_risks),
             ..Self::default()
         };
         review.add_needs(rollout.needs());
@@ -177,10 +173,15 @@ impl Executor<'_> {
     ) -> Option<Question> {
         let mut risks = review.risks.clone();
         risks.retain(|risk| lock(&self.reviewed).risks.insert(risk.clone()));
-        let mut subjects = review.confirmations.clone();
-        subjects.retain(|subject| lock(&self.reviewed).confirmations.insert(subject.clone()));
-        let is_required =
-            review.loses || !subjects.is_empty() || review.confirms_risks && !risks.is_empty();
+        // The text of a confirmation can differ between the plan and the deployment.
+        for (subject, text) in &review.confirmations {
+            if !lock(&self.reviewed).confirmations.insert(subject.clone()) {
+                risks.retain(|risk| risk != text);
+            }
+        }
+        // The user has accepted the losses with a flag.
+        let has_risks = risks.iter().any(|risk| !review.losses.contains(risk));
+        let is_required = review.loses || has_risks;
         let is_confirmed = self.consent().is_confirmed;
         if is_confirmed || !is_required {
             let events = self.warn_once();

@@ -47,8 +47,7 @@ impl Executor<'_> {
         // Only now is it certain what the stack loses: the plan may have lacked a manager, or a build.
         self.pass_guards(&Review::of_rollout(deployment, &rollout)).await?;
         Box::pin(self.prepare_ports(deployment, &rollout)).await?;
-        let has_safeguards = deployment.options.has_safeguards;
-        Box::pin(check_overlay(access, rollout.plan(), has_safeguards, self.context)).await?;
+        Box::pin(check_overlay(access, rollout.plan(), self.context)).await?;
         let preparations = Phase::new(Order::Sequence, Operation::of_preparations(rollout.needs()));
         let prepared = self.run_holding(&[preparations], HeldLocks::default(), observer).await;
         // The installation is the last of the preparations.

@@ -245,7 +245,7 @@ impl Preview {
             changes: BTreeMap::new(),
             risks: [observed.risks.clone(), observed.losses.clone()].concat(),
             losses: observed.losses.clone(),
-            confirmations: BTreeSet::new(),
+            confirmations: BTreeMap::new(),
             refusal: observed.ownership.find_refusal(),
             effects: Default::default(),
             doubts: Vec::new(),
@@ -300,7 +300,7 @@ impl Preview {
         self.updates.extend(updated);
         self.risks.extend(needs.list_risks());
         self.losses.extend(needs.losses.clone());
-        self.confirmations.extend(needs.confirmations.keys().cloned());
+        self.confirmations.extend(needs.confirmations.clone());
         changes.extend(proxy.changes.into_iter().map(|text| {
             let mut change = StackChange::of_note(text);
             change.is_upkeep = proxy.is_upkeep;

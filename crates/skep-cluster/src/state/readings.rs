@@ -29,7 +29,6 @@ use skep_model::{MachineName, Reading, ReadingKind as Kind};
 use skep_node::judge::limits::{DAY, MAX_DISK_PERCENT, format_span};
 use skep_pki::{store::AUTHORITY, valid_until};
 use skep_service::{Services, health::Trouble};
-use skep_spec::{ClusterFile, find_origin};
 use skep_swarm::{Node, Quorum};
 use tokio_util::sync::CancellationToken;
 
@@ -40,20 +39,9 @@ pub use self::{backups::read_last_backup, network::describe_open_ports};
 const CERTIFICATE_MARGIN: i64 = 30 * DAY;
 
 /// Takes all readings in parallel. `unanswered` names the machines whose readings are missing. The age of the last
-/// backup is only a problem beyond `max_backup_age`. The edition is that of the file that this store has last applied.
+/// backup is only a problem beyond `max_backup_age`.
 pub async fn take_readings(
     cluster: &Cluster,
-    max_backup_age: Option<Duration>,
-    cancel: &CancellationToken,
-) -> Vec<Reading> {
-    take_readings_for(cluster, None, max_backup_age, cancel).await
-}
-
-/// As [`take_readings`], with the edition of `file` if there is one.
-#[doc(hidden)]
-pub async fn take_readings_for(
-    cluster: &Cluster,
-    file: Option<&ClusterFile>,
     max_backup_age: Option<Duration>,
     cancel: &CancellationToken,
 ) -> Vec<Reading> {
@@ -83,16 +71,15 @@ pub async fn take_readings_for(
     let hosts = Box::pin(network::inspect_hosts(cluster, cancel));
     let (machines, certificates, swarm, hosts) =
         tokio::join!(join_all(machines), lifetimes(cluster, cancel), Box::pin(swarm), hosts);
-    let has_edition = has_edition(cluster, file);
     let mut unanswered = BTreeSet::new();
     if swarm.is_err() && record.swarm.is_some() {
         unanswered.insert("the managers".to_owned());
     }
     let ((mut all, node_margin), data, network) = swarm.unwrap_or_default();
     all.extend(data.readings);
-    all.extend(drift::judge_health_programs(cluster, &hosts.1, &data.checking, has_edition));
+    all.extend(drift::judge_health_programs(cluster, &hosts.1, &data.checking));
     all.extend(drift::judge_node_programs(cluster, &hosts.1, &data.needing));
-    all.extend(network::judge_network(cluster, hosts, network, has_edition));
+    all.extend(network::judge_network(cluster, hosts, network));
     all.extend(data::judge_marks(cluster, &data.held));
     unanswered.extend(data.unanswered);
     for (machine, readings) in record.machines.iter().zip(machines) {
@@ -132,30 +119,9 @@ pub async fn take_readings_for(
         }),
     );
     all.extend(backups::judge_backups(cluster, data.backups.as_ref(), max_backup_age));
-    for reading in all.iter_mut().filter(|one| one.kind == Kind::MissingServices) {
-        reading.is_problem &= has_edition;
-    }
-    let is_new = |one: &&mut Reading| matches!(one.kind, Kind::CrashLoops | Kind::Alerts);
-    for reading in all.iter_mut().filter(is_new).filter(|one| one.is_problem && !has_edition) {
-        reading.is_problem = false;
-        reading.notes.push(format!(
-            "{}; with `edition = 2027` in the cluster file, that fails the check",
-            reading.text
-        ));
-    }
     // The metrics have one value for all changes of a host, which is that of the last.
     all.sort_by_key(|one| (!one.kind.is_cause(), one.kind, one.kind.is_cause() && one.is_problem));
     all
-}
-
-fn has_edition(cluster: &Cluster, file: Option<&ClusterFile>) -> bool {
-    // The checks need no valid file.
-    let read_last =
-        || ClusterFile::read(find_origin(cluster.home(), &cluster.record().name).ok()??).ok();
-    file.map_or_else(
-        || read_last().is_some_and(|last| last.has_edition()),
-        ClusterFile::has_edition,
-    )
 }
 
 async fn read_machine(

@@ -32,9 +32,9 @@ impl Site {
         site
     }
 
-    async fn deploy(&self, version: &str, is_safe: bool) -> Result<(), ClusterError> {
+    async fn deploy(&self, version: &str, rolls_back: bool) -> Result<(), ClusterError> {
         let mut deployment = describe_version("shop", version, "");
-        deployment.options.rolls_back = is_safe;
+        deployment.options.rolls_back = rolls_back;
         self.run_deployment(&deployment).await
     }
 
@@ -66,7 +66,6 @@ volumes: {{data: {{}}}}"
     );
     let mut deployment = Deployment::new(load_named_stack(stack, text), Workflow::default());
     deployment.options.prunes = true;
-    deployment.options.rolls_back = true;
     deployment
 }
 
@@ -98,14 +97,14 @@ async fn a_failed_deployment_is_undone_and_rollbacks_skip_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_safeguards_a_rollback_creates_and_removes_no_service() {
+async fn a_failed_deployment_stays_on_request_and_a_rollback_skips_it() {
     let site = Site::launch(1, &[]).await;
     site.deploy("one", false).await.unwrap();
     site.deploy(BROKEN, false).await.unwrap_err();
     assert!(!site.list_running().await.contains("one"));
     site.deploy("three", false).await.unwrap();
     site.roll_back(None).await.unwrap();
-    assert_eq!(Vec::from_iter(site.list_running().await), ["db-one", "one", "only-three"]);
+    assert_eq!(site.list_running().await, list_commands("one"));
 }
 
 #[tokio::test(start_paused = true)]

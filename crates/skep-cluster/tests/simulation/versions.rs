@@ -201,10 +201,7 @@ impl Version {
                 file["volumes"][volume] = json!({"name": self.name_volume(service)});
             }
         }
-        let mut deployment =
-            Deployment::new(load_named_stack(stack, file.to_string()), Workflow::default());
-        deployment.options.rolls_back = true;
-        deployment
+        Deployment::new(load_named_stack(stack, file.to_string()), Workflow::default())
     }
 }
 

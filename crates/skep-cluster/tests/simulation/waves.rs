@@ -60,7 +60,7 @@ fn write_file(player: &Player, stacks: usize, services: usize) -> ClusterFile {
     });
     std::fs::write(directory.join("compose.yaml"), compose.to_string()).unwrap();
     std::fs::write(directory.join("token"), "secret").unwrap();
-    let mut text = "edition = 2027\nsafe-deploy = true\n".to_owned();
+    let mut text = String::new();
     text.extend(
         (0..stacks).map(|number| format!("[stack.a{number}]\ncompose = ['compose.yaml']\n")),
     );

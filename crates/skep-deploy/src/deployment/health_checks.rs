@@ -1,6 +1,7 @@
 //! Decides which services get the [automatic health check](skep_service::readiness), and which nodes lack its program.
 
 use futures_util::future::{join_all, try_join_all};
+use serde_json::Value;
 use skep_access::{
     ClusterError,
     connect::nodes::{Silence, SwarmAccess},
@@ -10,16 +11,20 @@ use skep_service::{
     api::Service,
     placement::evaluate_nodes,
     readiness::{UNCHECKED_LABEL, add_check, is_automatic, needs_program},
+    routes::HEALTH_PATH_LABEL,
     spec::image::is_named,
     stack::{Project, StackService},
 };
 use skep_swarm::Node;
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment, Preparations, images::ImageChoice, pins::list_desired};
+use super::{
+    Current, Deployment, Preparations, defaults::Defaults, images::ImageChoice, pins::list_desired,
+};
 use crate::{
     images::FoundImage,
     node_program::{ProgramInstall, Purpose, inspect_nodes},
+    proxy::request_routes,
 };
 
 impl Deployment {
@@ -29,7 +34,7 @@ impl Deployment {
     }
 
     fn wants_check(&self, service: &StackService) -> bool {
-        self.options.has_safeguards
+        self.gets_defaults()
             && service.find_served_route().is_some()
             && service.spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"].is_null()
     }
@@ -40,12 +45,13 @@ impl Deployment {
         project: &mut Project,
         current: &Current<'_>,
         choices: &[ImageChoice],
+        defaults: &mut Defaults<'_>,
         needs: &mut Preparations,
         cancel: &CancellationToken,
     ) -> Result<Vec<String>, ClusterError> {
         for service in &mut project.services {
-            if self.options.has_safeguards && service.find_served_route().is_some() {
-                service.update_safely(self.options.rolls_back);
+            if self.gets_defaults() && service.find_served_route().is_some() {
+                self.order_updates(service, defaults);
             }
         }
         let mut warnings = Vec::new();
@@ -75,7 +81,13 @@ impl Deployment {
         });
         let routes = try_join_all(Vec::from_iter(each)).await?;
         for (service, route) in project.services.iter_mut().zip(routes) {
-            let Some(route) = route else { continue };
+            let is_meant = |spec: &Value| {
+                is_automatic(&spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"])
+                    || spec["Labels"].get(UNCHECKED_LABEL).is_some()
+            };
+            let Some(route) = route.filter(|_| defaults.is_due(&service.name, is_meant)) else {
+                continue;
+            };
             let wanted = desired.iter().find(|one| one.spec.name == service.name);
             let mut nodes = access.nodes.iter().filter(|node| unsupported.contains(&&node.id));
             let running = current
@@ -87,6 +99,13 @@ impl Deployment {
             match nodes.find(|node| wanted.is_none_or(|one| can_take(node, one))) {
                 None if is_unavailable && !has_check => {
                     service.spec["Labels"][UNCHECKED_LABEL] = "true".into();
+                }
+                None if !has_check && answers_with_error(service, current, cancel).await? => {
+                    warnings.push(format!(
+                        "{} gets no automatic health check, because it answers with a server error already; give its \
+                         `x-skep-https` a `health-path`",
+                        service.name
+                    ));
                 }
                 None => add_check(&mut service.spec, &route, has_start_interval(access)),
                 Some(node) => warnings.push(format!(
@@ -107,6 +126,34 @@ impl Deployment {
         }
         Ok(warnings)
     }
+
+    fn order_updates(&self, service: &mut StackService, defaults: &mut Defaults<'_>) {
+        let written = service.spec["UpdateConfig"].clone();
+        service.update_safely(self.options.rolls_back);
+        let chosen = &service.spec["UpdateConfig"];
+        let has_them = |spec: &Value| {
+            let is_kept =
+                |key| chosen[key] == written[key] || chosen[key] == spec["UpdateConfig"][key];
+            ["Order", "FailureAction"].into_iter().all(is_kept)
+        };
+        if !defaults.is_due(&service.name, has_them) {
+            service.spec["UpdateConfig"] = written;
+        }
+    }
+}
+
+/// Returns whether the running version of a service would fail the check, unless the user has chosen its path.
+async fn answers_with_error(
+    service: &StackService,
+    current: &Current<'_>,
+    cancel: &CancellationToken,
+) -> Result<bool, ClusterError> {
+    let has_path = service.spec["Labels"].get(HEALTH_PATH_LABEL).is_some();
+    let Some(running) = current.find_service(&service.name).filter(|_| !has_path) else {
+        return Ok(false);
+    };
+    let answers = Box::pin(request_routes(current.access, std::slice::from_ref(running), cancel));
+    Ok(answers.await?.iter().any(|one| one.find_failing_service().is_some()))
 }
 
 fn can_take(node: &Node, service: &Service) -> bool {

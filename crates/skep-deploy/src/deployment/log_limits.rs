@@ -6,13 +6,10 @@ use skep_access::{
     connect::nodes::{NodeEngine, Silence, SwarmAccess},
 };
 use skep_guest::Command;
-use skep_service::{
-    api::{FailureAction, RestartCondition, Service, Task, TaskState},
-    stack::Project,
-};
+use skep_service::stack::Project;
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment};
+use super::{Current, Deployment, defaults::Defaults};
 
 /// The engines' default driver. Services keep it, because log collectors read its files.
 const DRIVER: &str = "json-file";
@@ -44,26 +41,25 @@ impl Deployment {
         &self,
         project: &mut Project,
         current: &Current<'_>,
+        defaults: &mut Defaults<'_>,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
         let mut services = Vec::from_iter(&mut project.services);
         services.retain(|one| one.spec["TaskTemplate"]["LogDriver"].is_null());
-        if services.is_empty() {
+        if services.is_empty() || !self.gets_defaults() {
             return Ok(());
         }
         let logging = match self.options.has_engine_logging {
             true => EngineLogging::Configured,
             false => ask_engines(current.access, cancel).await?,
         };
+        let has_limit = |spec: &Value| spec["TaskTemplate"]["LogDriver"] == describe_limit();
         for service in services {
-            let gets_limit = match current.find_service(&service.name) {
-                Some(known) if must_stay(known, &current.tasks, logging) => {
-                    let all: Vec<Value> =
-                        current.access.manager.get_json("/services", &[], cancel).await?;
-                    let mut written = all.iter().filter(|one| one["ID"] == known.id.as_str());
-                    written.any(|one| one["Spec"]["TaskTemplate"]["LogDriver"] == describe_limit())
-                }
-                _ => logging != EngineLogging::Configured,
+            let gets_limit = match logging {
+                EngineLogging::Unlimited => defaults.is_due(&service.name, has_limit),
+                EngineLogging::Configured => false,
+                // A change might have to be undone.
+                EngineLogging::Unknown => defaults.find_spec(&service.name).is_none_or(has_limit),
             };
             if gets_limit {
                 service.spec["TaskTemplate"]["LogDriver"] = describe_limit();
@@ -71,27 +67,6 @@ impl Deployment {
         }
         Ok(())
     }
-}
-
-/// An existing service stays as it is if a change would run it again, or might have to be undone.
-fn must_stay(known: &Service, tasks: &[Task], logging: EngineLogging) -> bool {
-    logging == EngineLogging::Unknown || runs_once(known, tasks)
-}
-
-/// Returns whether a service is a job, has the settings of one that others wait for, or has completed.
-fn runs_once(Service { id, spec, .. }: &Service, tasks: &[Task]) -> bool {
-    let may_end = matches!(
-        spec.task_template.restart_policy.condition,
-        RestartCondition::None | RestartCondition::OnFailure
-    );
-    let is_awaited = spec
-        .update_config
-        .as_ref()
-        .is_some_and(|one| one.failure_action == FailureAction::Continue);
-    let newest =
-        tasks.iter().filter(|task| task.service_id == *id).max_by_key(|task| task.created_at);
-    let has_completed = newest.is_some_and(|task| task.status.state == TaskState::Complete);
-    spec.mode.is_job() || may_end && (is_awaited || has_completed)
 }
 
 async fn ask_engines(
@@ -118,46 +93,17 @@ async fn is_configured(
         Ok::<_, ClusterError>(info["LoggingDriver"].as_str().is_some_and(|name| name != DRIVER))
     };
     let has_limit = async {
-        // Only an existing host has settings that are not from skep.
-        if access.cluster.as_ref().is_none_or(|one| !one.record().driver.adopts_hosts()) {
+        let Some(record) = access.cluster.as_ref().map(|one| one.record()) else {
             return Ok(false);
+        };
+        // Only an existing host has settings that are not from skep.
+        if !record.driver.adopts_hosts() {
+            let mut options =
+                record.machines.iter().filter_map(|one| one.engine.settings.get("log-opts"));
+            return Ok(options.any(|options| options.get("max-size").is_some()));
         }
         Ok(!access.run_query(node, &build_query(), cancel).await?.stdout.is_empty())
     };
     let (has_driver, has_limit) = tokio::try_join!(has_driver, has_limit)?;
     Ok(has_driver || has_limit)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{EngineLogging::*, *};
-
-    /// Returns whether a service whose task has this state keeps its setting, for each kind of engines.
-    fn decide(spec: &Value, state: &str) -> [bool; 3] {
-        let service = serde_json::from_value(json!({"ID": "a", "Spec": spec})).unwrap();
-        let task = json!({"ID": "t", "ServiceID": "a", "Status": {"State": state}});
-        let tasks = [serde_json::from_value(task).unwrap()];
-        [Unlimited, Configured, Unknown].map(|logging| must_stay(&service, &tasks, logging))
-    }
-
-    #[test]
-    fn a_server_follows_the_engines_only_if_they_are_known() {
-        let spec = json!({"TaskTemplate": {"RestartPolicy": {"Condition": "on-failure"}}});
-        assert_eq!(decide(&spec, "running"), [false, false, true]);
-    }
-
-    #[test]
-    fn no_migration_runs_again_for_the_limit() {
-        let once = json!({"RestartPolicy": {"Condition": "none"}});
-        for (spec, state) in [
-            (json!({"Mode": {"ReplicatedJob": {}}}), "complete"),
-            (json!({"TaskTemplate": once}), "complete"),
-            (
-                json!({"TaskTemplate": once, "UpdateConfig": {"FailureAction": "continue"}}),
-                "running",
-            ),
-        ] {
-            assert_eq!(decide(&spec, state), [true; 3], "{spec}");
-        }
-    }
 }

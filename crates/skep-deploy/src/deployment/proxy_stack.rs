@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use skep_access::ClusterError;
 use skep_service::{
     api::raw_spec,
@@ -11,16 +11,13 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment, Preparations};
+use super::{Current, Deployment, Preparations, defaults::Defaults};
 use crate::proxy::{
-    Proxy, VOLUME,
+    Proxy, REUSES_PORTS, VOLUME,
     addresses::check_free_ports,
     assignment::{Assignment, assign_entrances},
     catch_up, list_spare_entrances, release, services,
 };
-
-/// Each request has a connection of its own, whose port could otherwise stay in use for a minute.
-const REUSES_PORTS: (&str, &str) = ("net.ipv4.tcp_tw_reuse", "1");
 
 /// Data that a dead host does not acknowledge ends its connection after 25 s instead of 15 minutes. Source: Linux,
 /// `ip-sysctl`.
@@ -95,33 +92,27 @@ impl Deployment {
         Ok(Some(fitted))
     }
 
-    /// Returns whether the stack has safeguards, and adds the proxy's own settings. The proxy keeps them, because the projects
-    /// that share it would otherwise restart it in turn.
-    pub(super) fn plan_safeguards(&self, project: &mut Project, current: &Current<'_>) -> bool {
+    /// Adds the settings of the proxy's entrances that depend on the swarm.
+    pub(super) fn configure_entrances(
+        &self,
+        project: &mut Project,
+        current: &Current<'_>,
+        defaults: &mut Defaults<'_>,
+    ) {
         let spare = list_spare_entrances(&current.services, &current.access.nodes);
         for caddy in project.services.iter_mut().filter(|one| is_entrance(&one.name)) {
             catch_up::keep_secret(&mut caddy.spec, current.find_service(&caddy.name));
             if spare.contains(&caddy.name) {
                 update_unattended(&mut caddy.spec);
             }
+            for (key, value) in [REUSES_PORTS, LIMITS_RETRANSMISSIONS] {
+                let has_it =
+                    |spec: &Value| spec["TaskTemplate"]["ContainerSpec"]["Sysctls"][key] == value;
+                if self.gets_defaults() && defaults.is_due(&caddy.name, has_it) {
+                    caddy.spec["TaskTemplate"]["ContainerSpec"]["Sysctls"][key] = value.into();
+                }
+            }
         }
-        let Some(proxy) = self.as_proxy() else { return self.options.has_safeguards };
-        let running = current.services.iter().filter(|one| is_entrance(&one.spec.name));
-        let running =
-            running.filter_map(|one| one.spec.task_template.container_spec.rest.get("Sysctls"));
-        let is_set =
-            |(key, value): (&str, &str)| running.clone().any(|sysctls| sysctls[key] == value);
-        let has_safeguards = proxy.has_safeguards || is_set(REUSES_PORTS);
-        let limits = proxy.limits_retransmissions || is_set(LIMITS_RETRANSMISSIONS);
-        let sysctls =
-            [has_safeguards.then_some(REUSES_PORTS), limits.then_some(LIMITS_RETRANSMISSIONS)];
-        let sysctls = Map::from_iter(
-            sysctls.into_iter().flatten().map(|(key, value)| (key.into(), value.into())),
-        );
-        for caddy in project.services.iter_mut().filter(|_| !sysctls.is_empty()) {
-            caddy.spec["TaskTemplate"]["ContainerSpec"]["Sysctls"] = Value::Object(sysctls.clone());
-        }
-        has_safeguards
     }
 
     /// Refuses a new entrance whose ports are in use.

@@ -82,23 +82,14 @@ impl Deployment {
         running
             .jobs
             .extend(history.revisions.last().into_iter().flat_map(|one| one.release.jobs.clone()));
-        let is_whole =
-            to.is_some() || history.restores_whole_stack && !history.revisions.is_empty();
+        // Only another tool has deployed the stack.
+        if to.is_none() && history.revisions.is_empty() {
+            return Ok(None);
+        }
         let target =
             to.map_or_else(|| history.find_rollback_target(&running), |to| history.find(to));
-        match target.cloned() {
-            Some(target) if is_whole => Ok(Some(Self::of_revision(stack, target, &running))),
-            None if is_whole => Err(refuse_missing(stack, to, &history)),
-            Some(mut target)
-                if history.has_replaced_a_failure() || target.release.needs_handover(&running) =>
-            {
-                target.release.services.retain(|name, _| running.services.contains_key(name));
-                let mut deployment = Self::of_revision(stack, target, &running);
-                deployment.options.prunes = false;
-                Ok(Some(deployment))
-            }
-            _ => Ok(None),
-        }
+        let target = target.ok_or_else(|| refuse_missing(stack, to, &history))?;
+        Ok(Some(Self::of_revision(stack, target.clone(), &running)))
     }
 
     pub(crate) fn of_revision(stack: &str, revision: Revision, running: &Release) -> Self {
@@ -123,6 +114,7 @@ impl Deployment {
         let mut deployment = Self::new(release.to_project(stack), workflow);
         deployment.resolve = ResolveImage::Never;
         deployment.options.prunes = true;
+        deployment.options.rolls_back = false;
         deployment.options.copies_binds =
             !bind_copies::find_digests(release.list_servers()).is_empty();
         deployment.restoration = Some(Box::new(Restoration {

@@ -8,7 +8,10 @@ use ipnet::IpNet;
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use skep_service::routes::Route;
+use skep_service::{
+    api::Service,
+    routes::{Route, is_entrance},
+};
 
 use self::handlers::{parse_routes, to_check_server, to_redirect, to_routes};
 pub(super) use self::{
@@ -17,7 +20,7 @@ pub(super) use self::{
     port_80::{HEALTH_PATH, Role},
 };
 use super::{
-    Proxy, VOLUME,
+    Proxy, REUSES_PORTS, VOLUME,
     table::{RouteTable, Translations},
 };
 use crate::digests::short_digest;
@@ -78,20 +81,19 @@ impl Config {
     }
 
     /// Returns the settings of a file, with those that the `running` proxy keeps for the routes of `others`. The `trusted`
-    /// networks replace the file's.
+    /// networks replace the file's, and `services` are those of the swarm.
     pub(super) fn plan_settings(
         proxy: &Proxy,
         trusted: &[IpNet],
         running: Option<&Self>,
         others: &[Route],
+        services: &[Service],
     ) -> Self {
         Self::of_proxy(proxy)
-            .with_safeguards(proxy, running)
+            .with_single_use(services)
             .keeping_certificates(running, others)
             .trusting(trusted, proxy)
-            .with_request_log(
-                proxy.logs_requests.unwrap_or(running.is_some_and(Self::logs_requests)),
-            )
+            .with_request_log(proxy.logs_requests != Some(false))
     }
 
     /// Returns `None` for a configuration that skep has not written.
@@ -133,10 +135,12 @@ impl Config {
         self
     }
 
-    /// Stops the reuse of connections to tasks if the proxy has safeguards, or had them in its `running` configuration.
-    /// Without safeguards, the proxy's container would run out of ports under load.
-    fn with_safeguards(mut self, proxy: &Proxy, running: Option<&Self>) -> Self {
-        if proxy.has_safeguards || running.is_some_and(|running| !running.reuses_connections()) {
+    /// Stops the reuse of connections to tasks, unless an entrance among `services` would then run out of ports under load.
+    fn with_single_use(mut self, services: &[Service]) -> Self {
+        let (key, value) = REUSES_PORTS;
+        let entrances = services.iter().filter(|one| is_entrance(&one.spec.name));
+        let mut containers = entrances.map(|one| &one.spec.task_template.container_spec);
+        if containers.all(|one| one.rest.get("Sysctls").is_some_and(|all| all[key] == value)) {
             self.server("https")["@id"] = SINGLE_USE.into();
         }
         self
@@ -329,18 +333,18 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_reused_until_any_project_has_safeguards() {
-        let configure = |has_safeguards, running: Option<&Config>| {
-            let proxy = Proxy { has_safeguards, ..Proxy::default() };
-            Config::of_proxy(&proxy)
-                .with_safeguards(&proxy, running)
+    fn connections_are_reused_while_an_entrance_lacks_its_kernel_setting() {
+        let reuses = |sysctls: Value| {
+            let spec = json!({"Name": "skep-proxy_caddy", "TaskTemplate": {"ContainerSpec": {"Sysctls": sysctls}}});
+            let entrance = serde_json::from_value(json!({"ID": "a", "Spec": spec})).unwrap();
+            let config = Config::of_proxy(&Proxy::default()).with_single_use(&[entrance]);
+            config
                 .with_plain_routes(&create_table(&["web a"]))
+                .0
+                .to_string()
+                .contains("idle_timeout")
         };
-        let plain = configure(false, None);
-        let safe = configure(true, Some(&plain));
-        let reuses = [&plain, &safe].map(|one| one.0.to_string().contains("idle_timeout"));
-        assert_eq!(reuses, [true, false]);
-        assert!(configure(false, Some(&safe)) == safe);
+        assert!(reuses(json!({})) && !reuses(json!({REUSES_PORTS.0: REUSES_PORTS.1})));
     }
 
     #[test]

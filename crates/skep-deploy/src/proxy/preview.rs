@@ -138,7 +138,7 @@ impl Proxy {
                 None => running.map_or_else(Translations::new, Config::list_translations),
             };
         let trusted = entrances.exclude_bridges(&self.trusted_proxies, cancel).await?;
-        let settings = Config::plan_settings(self, &trusted, running, others);
+        let settings = Config::plan_settings(self, &trusted, running, others, &entrances.services);
         Ok(settings.with_routes(&table, &translations))
     }
 
@@ -165,8 +165,11 @@ impl Proxy {
         {
             first.check_release(key, cancel).await?;
         }
-        let is_upkeep = changes.len() == 1
-            && first.config.as_ref().is_some_and(|running| is_of_other_release(running, &own));
+        let is_upkeep = !changes.is_empty()
+            && first.config.as_ref().is_some_and(|running| {
+                let logs_requests = self.logs_requests.unwrap_or(running.logs_requests());
+                has_same_choices(running, &own.clone().with_request_log(logs_requests))
+            });
         if changes.is_empty() {
             let behind =
                 entrances.running[1..].iter().filter(|one| !one.runs(&choose(one.entrance)));
@@ -208,11 +211,9 @@ async fn count_lacking(
     Ok(counts)
 }
 
-/// Returns whether two configurations differ, although their routes and the user's settings are the same.
-fn is_of_other_release(running: &Config, wanted: &Config) -> bool {
-    wanted.list_routes() == running.list_routes()
-        && wanted.has_settings_of(running)
-        && !wanted.is_same(running)
+/// Returns whether two configurations have the same routes, and the same settings of the user.
+fn has_same_choices(running: &Config, wanted: &Config) -> bool {
+    wanted.list_routes() == running.list_routes() && wanted.has_settings_of(running)
 }
 
 fn list_changes(running: Option<&Config>, wanted: &Config) -> Vec<String> {
@@ -248,8 +249,8 @@ mod tests {
         let earlier = Config::parse(earlier.as_bytes());
         assert_eq!(list_changes(earlier.as_ref(), &wanted), ["change the settings of the proxy"]);
         let earlier = earlier.unwrap();
-        assert!(is_of_other_release(&earlier, &wanted));
-        assert!(!is_of_other_release(
+        assert!(has_same_choices(&earlier, &wanted));
+        assert!(!has_same_choices(
             &earlier,
             &wanted.trusting(&["10.0.0.0/8".parse().unwrap()], &Proxy::default())
         ));

@@ -162,7 +162,7 @@ impl RouteUpdate {
             return Some(running?.clone().with_routes(&table, translations));
         };
         routes.retain(|route| proxy.routes.iter().all(|own| own.service != route.service));
-        let settings = Config::plan_settings(proxy, trusted, running, &routes);
+        let settings = Config::plan_settings(proxy, trusted, running, &routes, services);
         Some(settings.with_routes(&table, translations))
     }
 }

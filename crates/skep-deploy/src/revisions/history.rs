@@ -19,8 +19,6 @@ pub(crate) struct History {
     pub(super) stack: String,
     /// Increases with each write. The managers' copy with the highest version counts.
     pub(super) version: u64,
-    /// Whether the stack's cluster file lets a plain rollback create and remove services.
-    pub(crate) restores_whole_stack: bool,
     /// The oldest comes first.
     pub(crate) revisions: Vec<Revision>,
     /// The images from registries that expired revisions have named, and that nodes may still have.
@@ -103,12 +101,6 @@ impl History {
             }
             _ => self.find_last_good(),
         }
-    }
-
-    /// Returns whether the newest deployment has replaced one that had failed. Swarm's own rollback would return to that.
-    pub(crate) fn has_replaced_a_failure(&self) -> bool {
-        matches!(&self.revisions[..], [.., replaced, newest]
-            if replaced.outcome == Outcome::Failed && newest.restores.is_none())
     }
 }
 

@@ -144,9 +144,6 @@ impl Rollout {
             revision.commit = Some(repository.commit.clone());
             revision.is_modified = repository.is_modified;
         }
-        // Only a cluster file can take the setting back.
-        history.restores_whole_stack &= options.checkout.is_none() && !history.revisions.is_empty();
-        history.restores_whole_stack |= options.has_safeguards || options.rolls_back;
 
         let jobs = revision.release.jobs.clone();
         let last_good = history.find_last_good().cloned();

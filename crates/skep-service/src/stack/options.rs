@@ -35,9 +35,6 @@ pub struct LoadOptions {
     pub has_private_nodes: bool,
     /// Whether a service whose `env_file` gives it variables from a file called `.env` causes a warning.
     pub warns_of_default_env: bool,
-    /// Whether `pull_policy: always` becomes part of the workflow, instead of causing a warning.
-    #[doc(hidden)]
-    pub reads_pull_policy: bool,
     /// Whether keys cause no warning if a service works the same without them, such as `expose` and `version`.
     pub omits_harmless_notes: bool,
 }

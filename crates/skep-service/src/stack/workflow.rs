@@ -99,7 +99,7 @@ impl WorkflowReader {
             || context.options.builds_all
             || rules.iter().any(|rule| rule.action == WatchAction::Rebuild);
         let is_pulled = !(is_built && build.is_some()) && written("pull_policy") == Some("always");
-        if is_pulled && context.options.reads_pull_policy {
+        if is_pulled {
             fields.take("pull_policy");
             self.workflow.always_pulled.insert(name.to_owned());
         }

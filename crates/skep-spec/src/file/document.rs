@@ -23,8 +23,12 @@ use super::{
     written::{self, is_default},
 };
 
-/// The only value of `edition` so far. The defaults of a released edition never change.
-pub(crate) const EDITION: u32 = 2027;
+/// Keys whose behavior is now the only one. Each has the value that still loads, and the advice for any other.
+const RETIRED_KEYS: [(&str, &str, &str); 3] = [
+    ("edition", "2027", "delete the key"),
+    ("safe-deploy", "true", "to keep a failed deployment, replace it with `auto-rollback = false`"),
+    ("confirm-risks", "true", "delete the key, and use --yes where no one can answer"),
+];
 
 /// A cluster. Paths are relative to the file's directory.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
@@ -64,15 +68,9 @@ pub(crate) struct Document {
     /// Stacks by their names, from Compose files.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) stack: BTreeMap<String, WrittenStack>,
-    /// The year whose defaults the file follows. Without it, a file keeps the defaults of the first releases.
-    pub(crate) edition: Option<u32>,
     /// The identity of the project. A file only changes the stacks that files of its project have deployed.
     pub(crate) project: Option<String>,
-    /// Whether a deployment asks before it undoes that of a colleague, or starts a service without its data.
-    pub(crate) confirm_risks: Option<bool>,
-    /// Whether services get a health check and a log limit, and a rollback restores the whole stack.
-    pub(crate) safe_deploy: Option<bool>,
-    /// Whether a deployment that fails returns to the last version that worked. Default: the value of `safe-deploy`.
+    /// Whether a deployment that fails returns to the last version that worked. Default: true.
     pub(crate) auto_rollback: Option<bool>,
     /// Whether deletions of machines, stacks and data need the cluster's name on the command line.
     pub(crate) protect: Option<bool>,
@@ -110,20 +108,12 @@ impl Document {
         let invalid = |error| FileError::of(text, &error);
         let mut root = DeTable::parse(text).map_err(invalid)?;
         quote_engine_versions(root.get_mut(), text)?;
+        remove_retired_keys(root.get_mut(), text)?;
         let document = Self::deserialize(Deserializer::from(root)).map_err(invalid)?;
-        document.check_edition()?;
         document.check_network()?;
         document.list_nodes(None)?;
         document.swarm.check(document.subnet)?;
         Ok(document)
-    }
-
-    fn check_edition(&self) -> Result<(), FileError> {
-        let Some(other) = self.edition.filter(|edition| *edition != EDITION) else { return Ok(()) };
-        let upgrade = if other > EDITION { ", or upgrade skep" } else { "" };
-        Err(FileError::Whole(format!(
-            "unknown edition {other}: use `edition = {EDITION}`{upgrade}"
-        )))
     }
 
     fn check_network(&self) -> Result<(), FileError> {
@@ -168,10 +158,15 @@ impl Document {
         let expanded = Self { node, machine: WrittenMachine::default(), ..self.clone() };
         to_text(&toml::Table::try_from(expanded).map_err(FileError::of_value)?)
     }
+}
 
-    pub(crate) fn has_edition(&self) -> bool {
-        self.edition.is_some()
+fn remove_retired_keys(root: &mut DeTable<'_>, text: &str) -> Result<(), FileError> {
+    for (key, accepted, advice) in RETIRED_KEYS {
+        if root.remove(key).is_some_and(|value| text.get(value.span()) != Some(accepted)) {
+            return Err(FileError::Whole(format!("`{key}` is no longer a choice: {advice}")));
+        }
     }
+    Ok(())
 }
 
 pub(super) fn to_text(file: &impl Serialize) -> Result<String, FileError> {

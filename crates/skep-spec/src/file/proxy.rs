@@ -34,7 +34,7 @@ pub(crate) struct WrittenProxy {
     /// The nodes at which clients arrive. Default: one node, which skep chooses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) nodes: Option<Vec<String>>,
-    /// Whether the proxy logs requests. Default: true with `edition`.
+    /// Whether the proxy logs requests. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) log_requests: Option<bool>,
 }

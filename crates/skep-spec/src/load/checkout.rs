@@ -26,8 +26,7 @@ impl ClusterFile {
             configures_proxy: self.document.proxy.is_some(),
             ..Source::default()
         };
-        let checkout = Checkout::read(locate(&self.path)?, source, cancel).await;
-        Ok(Checkout { confirms_risks: self.document.confirm_risks == Some(true), ..checkout })
+        Ok(Checkout::read(locate(&self.path)?, source, cancel).await)
     }
 
     /// Returns whose the stacks of a cluster are.

@@ -41,8 +41,6 @@ pub(super) fn add_proxy(
     local: Option<LocalPorts<'_>>,
 ) -> Result<(), ClusterError> {
     let mut proxy = read_proxy(keys, locate, local.is_some())?;
-    proxy.has_safeguards = keys.safe_deploy == Some(true);
-    proxy.limits_retransmissions = keys.has_edition();
     if let Some(mut local) = local {
         let [_, https_port] = PORTS.map(|(port, other)| local.publish(port, other));
         proxy.https_port = https_port;
@@ -71,7 +69,6 @@ impl ClusterFile {
     ) -> Result<Proxy, ClusterError> {
         let is_local = !self.document.driver.is_some_and(skep_machine::DriverKind::is_public);
         let mut proxy = read_proxy(&self.document, &|path| self.locate_file(path, user), is_local)?;
-        proxy.has_safeguards = self.deploys_safely() == Some(true);
         let https = published.iter().find(|port| port.machine == proxy.https_port);
         proxy.https_port = https.map_or(proxy.https_port, |port| port.host);
         Ok(proxy)
@@ -99,7 +96,7 @@ fn read_proxy(
     };
     let written = &keys.proxy.clone().unwrap_or_default();
     let mut proxy = Proxy::default();
-    proxy.logs_requests = written.log_requests.or(keys.has_edition().then_some(true));
+    proxy.logs_requests = written.log_requests;
     proxy.image = written.image.clone().unwrap_or(proxy.image);
     for one in &written.certificates {
         proxy.certificates.push((read_certificate(&one.certificate)?, read(&one.key)?.into()));

@@ -31,7 +31,6 @@ impl ClusterFile {
         let files = Arc::new(files);
         for deployment in deployments {
             deployment.options.secret_files = files.clone();
-            deployment.options.refuses_copied_secrets = keys.has_edition();
             deployment.check_build_secrets(events)?;
         }
         Ok(())

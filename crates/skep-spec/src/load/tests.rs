@@ -124,15 +124,13 @@ async fn host_names_add_a_proxy_and_are_local_in_a_local_cluster() {
 }
 
 #[tokio::test]
-async fn a_pull_policy_counts_with_the_edition() {
+async fn a_file_without_keys_pulls_and_rolls_back() {
     let directory = tempfile::tempdir().unwrap();
     let compose = "services: {a: {image: a, pull_policy: always}, b: {image: b}}";
     fs::write(directory.path().join("a.yaml"), compose).unwrap();
-    for (key, expected) in [("", &[][..]), ("edition = 2027", &["shop_a"])] {
-        let text = format!("{key}\nstack.shop.compose = ['a.yaml']");
-        let spec = load_spec(directory.path(), &text).await.unwrap();
-        assert_eq!(Vec::from_iter(&spec.deployments[0].workflow().always_pulled), expected);
-    }
+    let spec = load_spec(directory.path(), "stack.shop.compose = ['a.yaml']").await.unwrap();
+    assert_eq!(Vec::from_iter(&spec.deployments[0].workflow().always_pulled), ["shop_a"]);
+    assert!(spec.deployments[0].options.rolls_back);
 }
 
 #[tokio::test]
@@ -140,7 +138,7 @@ async fn errors_name_their_file() {
     let directory = tempfile::tempdir().unwrap();
     for (text, expected) in [
         ("title = 'lab'", "skep.toml: line 1, column 1"),
-        ("edition = 2028", "skep.toml: unknown edition 2028"),
+        ("edition = 2028", "skep.toml: `edition` is no longer"),
         ("ca-certificates = ['root.pem']", "root.pem: "),
         ("machine = { script = 'setup.sh' }", "setup.sh: "),
         ("machine = { mounts = ['src:/src'] }", "directory src: "),

@@ -70,12 +70,6 @@ fn describe_result(reading: &Reading) -> &'static str {
         Reading { kind: ReadingKind::Backup | ReadingKind::OffSiteBackup, value: None, .. } => {
             "note"
         }
-        // Without the edition, their problems are notes.
-        Reading { kind: ReadingKind::CrashLoops | ReadingKind::Alerts, notes, .. }
-            if !notes.is_empty() =>
-        {
-            "warning"
-        }
         _ => "ok",
     }
 }

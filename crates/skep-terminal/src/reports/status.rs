@@ -328,17 +328,7 @@ pub async fn list_recommendations(
     let warnings = readings.iter().filter(|one| one.kind.is_cause() && !one.is_problem);
     let mut notes = Vec::from_iter(warnings.map(|one| describe_problem(cluster, one)));
     notes.extend(readings.iter().flat_map(|reading| reading.notes.clone()));
-    // The checks need neither a valid file nor a registry, so an error only omits a note.
-    if let Ok((_, Some(file))) = session.selection.cluster_with_file(None)
-        && !file.content().stack.is_empty()
-        && file.deploys_safely().is_none()
-    {
-        notes.push(format!(
-            "add `safe-deploy = true` at the top of {} for health checks, log limits and automatic rollbacks; the next \
-             deployment then replaces the tasks",
-            file.path().display()
-        ));
-    }
+    // The checks need no registry, so an error only omits a note.
     let open_ports = skep_cluster::state::readings::describe_open_ports(cluster, session.cancel);
     if let Ok(Some(ports)) = Box::pin(open_ports).await {
         notes.push(format!(

@@ -66,7 +66,7 @@ async fn a_store_takes_the_newest_state_and_keeps_its_logins() {
     assert_eq!(bob.record().stacks, ["shop"]);
     assert_eq!(fs_err::read(pin).unwrap(), b"own");
     assert!(marks::protection(bob.home(), &name()).is_set());
-    assert!(marks::deployment(bob.home(), &name(), "shop").get().unwrap().is_some());
+    assert!(bob.home().layout().cluster(&name()).directory().join("stack-shop.json").exists());
     assert!(crate::store::owners::has_other_issuer(bob.home(), &name(), &machine.name));
     assert!(SharedState::of_changed(&bob).unwrap().is_none());
 }

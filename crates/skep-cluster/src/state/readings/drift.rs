@@ -22,14 +22,8 @@ use skep_service::{
 };
 use skep_swarm::{Node, NodeId};
 
-/// Returns a reading for each change of a host. Without the edition, a change is only a problem if it has taken a node
-/// away, for which the check fails in any case. `encrypts` is the cluster's setting.
-pub(super) fn judge_hosts(
-    cluster: &Cluster,
-    state: &NetworkState,
-    encrypts: bool,
-    has_edition: bool,
-) -> Vec<Reading> {
+/// Returns a reading for each change of a host. `encrypts` is the cluster's setting.
+pub(super) fn judge_hosts(cluster: &Cluster, state: &NetworkState, encrypts: bool) -> Vec<Reading> {
     let record = cluster.record();
     let judge = |machine: &str, text: String, advice: Option<Advice>, is_problem| {
         let mut reading = Reading::new(Kind::Host, machine, Some(1), text, is_problem);
@@ -49,8 +43,7 @@ pub(super) fn judge_hosts(
                 Remedy::Admin(fix) if !is_running => Some(Advice::ThenUp(fix, record.name.clone())),
                 Remedy::Admin(fix) => Some(fix.into()),
             };
-            let has_failed = !is_running || finding.hides_data() || finding.prevents_login();
-            judge(machine.as_str(), finding.to_string(), advice, has_edition || has_failed)
+            judge(machine.as_str(), finding.to_string(), advice, true)
         }));
     }
     let port = state.data_port(&Upcoming::default());
@@ -68,7 +61,6 @@ pub(super) fn judge_health_programs(
     cluster: &Cluster,
     state: &NetworkState,
     checking: &[NodeId],
-    has_edition: bool,
 ) -> Vec<Reading> {
     let machines = cluster.record().machines.iter();
     let lacking = machines.filter(|machine| {
@@ -78,7 +70,7 @@ pub(super) fn judge_health_programs(
     let text =
         format!("the health check in {NODE_DIRECTORY} is missing, so new tasks cannot start");
     lacking
-        .map(|one| Reading::new(Kind::Host, one.name.as_str(), Some(1), text.clone(), has_edition))
+        .map(|one| Reading::new(Kind::Host, one.name.as_str(), Some(1), text.clone(), true))
         .collect()
 }
 

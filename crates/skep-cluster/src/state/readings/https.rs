@@ -9,7 +9,7 @@ use skep_deploy::proxy::{
 };
 use skep_model::{Reading, ReadingKind as Kind};
 use skep_node::judge::limits::choose_certificate_margin;
-use skep_service::{api::Service, routes::MONITORED_LABEL};
+use skep_service::api::Service;
 use tokio_util::sync::CancellationToken;
 
 use super::judge_certificate;
@@ -35,7 +35,7 @@ pub(super) async fn read_proxy(
             .into_iter()
             .map(judge_entrance)
             .chain(certificates.iter().map(|one| judge_host(one, now)))
-            .chain([judge_routes(&answers, &health, services)])
+            .chain([judge_routes(&answers, &health)])
             .collect(),
     )
 }
@@ -46,28 +46,16 @@ fn judge_entrance(EntranceState { node, problem, .. }: EntranceState) -> Reading
     Reading::new(Kind::HttpsEntrance, &node, Some(is_problem.into()), text, is_problem)
 }
 
-/// Names the routes that fail, or else all. A server error among the `health` answers only fails for a monitored service.
-fn judge_routes(answers: &[RouteAnswer], health: &[RouteAnswer], services: &[Service]) -> Reading {
+/// Names the routes that fail, or else all. Among the `health` answers, a server error fails.
+fn judge_routes(answers: &[RouteAnswer], health: &[RouteAnswer]) -> Reading {
     let mut failures = Vec::from_iter(answers.iter().filter(|one| one.outcome.is_failure()));
-    let mut notes = Vec::new();
-    for answer in health {
-        let Some(name) = answer.find_failing_service() else { continue };
-        let service = services.iter().find(|one| one.spec.name == name);
-        if service.is_some_and(|one| one.spec.labels.contains_key(MONITORED_LABEL)) {
-            failures.push(answer);
-        } else {
-            notes.push(format!(
-                "{answer}; with `edition = 2027` in the cluster file, that fails the check"
-            ));
-        }
-    }
+    failures.extend(health.iter().filter(|one| one.find_failing_service().is_some()));
     let named = if failures.is_empty() { Vec::from_iter(answers) } else { failures.clone() };
     let named = Vec::from_iter(named.iter().map(ToString::to_string));
     let text = if named.is_empty() { "none".into() } else { named.join(", ") };
     let count = failures.len().try_into().ok();
     let mut reading = Reading::new(Kind::HttpsRoutes, "", count, text, !failures.is_empty());
     reading.services = failures.iter().map(|one| one.service().into()).collect();
-    reading.notes = notes;
     reading
 }
 

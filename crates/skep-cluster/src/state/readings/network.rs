@@ -59,12 +59,11 @@ pub(super) fn judge_network(
     cluster: &Cluster,
     (settings, mut state): (NetworkSettings, NetworkState),
     swarm: SwarmSide,
-    has_edition: bool,
 ) -> Vec<Reading> {
     let record = cluster.record();
     let networks;
     (state.swarm, networks) = swarm.unzip();
-    let mut all = judge_hosts(cluster, &state, settings.encrypts(), has_edition);
+    let mut all = judge_hosts(cluster, &state, settings.encrypts());
     let changed = list_changed(&all);
     let Some(networks) = networks else { return all };
     if settings.has_firewall() {

@@ -21,7 +21,7 @@ impl Deployment {
     /// Warns of the secret files that the builds would copy.
     ///
     /// # Errors
-    /// [`ClusterError::Guarded`] instead, if the stack [refuses](super::super::DeployOptions::refuses_copied_secrets) them.
+    /// [`ClusterError::Guarded`] instead, if one of them is not an env file.
     #[doc(hidden)]
     pub fn check_build_secrets(&self, events: &Events) -> Result<(), ClusterError> {
         let mut found = BTreeMap::<PathBuf, (&str, MissingLines)>::new();
@@ -49,9 +49,7 @@ impl Deployment {
             let quoted = Vec::from_iter(lines.keys().map(|line| format!("`{line}`"))).join(", ");
             let noun = if lines.len() == 1 { "line" } else { "lines" };
             let fix = format!("add the {noun} {quoted} at the end of {}", ignore_file.display());
-            if self.options.refuses_copied_secrets
-                && lines.values().any(|kind| *kind == SecretKind::Secret)
-            {
+            if lines.values().any(|kind| *kind == SecretKind::Secret) {
                 return Err(ClusterError::refusal(text, fix));
             }
             events.warn("", Reason::new(text, fix.into()));
@@ -132,8 +130,7 @@ mod tests {
             LoadOptions::default(),
         )
         .unwrap();
-        let mut deployment = Deployment::new(project, workflow);
-        deployment.options.refuses_copied_secrets = true;
+        let deployment = Deployment::new(project, workflow);
         let warned = Arc::new(Mutex::new(String::new()));
         let sink = warned.clone();
         let events = Events::new(move |event| {

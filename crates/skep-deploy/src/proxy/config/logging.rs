@@ -28,7 +28,8 @@ const BESIDE_PATH: &str = r"^[^/]*://[^/?]*|\?.*";
 impl Config {
     /// Turns the log on or off. It must follow [`trusting`](Self::trusting).
     pub(in crate::proxy) fn with_request_log(mut self, is_on: bool) -> Self {
-        set_key(&mut self.0, "logging", is_on.then(to_logging));
+        self.0["logging"] = json!({"logs": {"default": to_own_log()}});
+        set_key(&mut self.0["logging"]["logs"], "requests", is_on.then(to_request_log));
         set_key(self.server("https"), "logs", is_on.then(|| json!({})));
         // Port 80 only serves sites to load balancers.
         let serves_sites = self.server("http").get("trusted_proxies").is_some();
@@ -37,11 +38,19 @@ impl Config {
     }
 
     pub(in crate::proxy) fn logs_requests(&self) -> bool {
-        self.0.get("logging").is_some()
+        self.0.pointer("/logging/logs/requests").is_some()
     }
 }
 
-fn to_logging() -> Value {
+/// Returns the container's own log, in whose last lines skep finds failed orders of certificates. Caddy adds the whole
+/// request to each of its errors there.
+fn to_own_log() -> Value {
+    let delete = json!({"filter": "delete"});
+    let fields = json!({"request>headers": delete, "request>uri": delete});
+    json!({"exclude": [ACCESS_LOGGER], "encoder": {"format": "filter", "wrap": {"format": "json"}, "fields": fields}})
+}
+
+fn to_request_log() -> Value {
     let mut fields =
         Map::from_iter(DELETED_FIELDS.map(|name| (name.into(), json!({"filter": "delete"}))));
     fields.insert(
@@ -49,21 +58,17 @@ fn to_logging() -> Value {
         json!({"filter": "regexp", "regexp": BESIDE_PATH, "value": ""}),
     );
     let lines = json!({"format": "json", "level_key": "", "name_key": "", "message_key": ""});
-    json!({"logs": {
-        // skep finds failed orders of certificates in the last lines of the container's own log.
-        "default": {"exclude": [ACCESS_LOGGER]},
-        "requests": {
-            "include": [ACCESS_LOGGER],
-            "encoder": {"format": "filter", "wrap": lines, "fields": fields},
-            "writer": {
-                "output": "file",
-                "filename": format!("{LOG_DIRECTORY}/requests.log"),
-                "roll_size_mb": 10,
-                "roll_keep": 2,
-                "roll_gzip": false,
-            },
+    json!({
+        "include": [ACCESS_LOGGER],
+        "encoder": {"format": "filter", "wrap": lines, "fields": fields},
+        "writer": {
+            "output": "file",
+            "filename": format!("{LOG_DIRECTORY}/requests.log"),
+            "roll_size_mb": 10,
+            "roll_keep": 2,
+            "roll_gzip": false,
         },
-    }})
+    })
 }
 
 #[cfg(test)]
@@ -72,17 +77,17 @@ mod tests {
     use crate::proxy::{Proxy, table::tests::create_table};
 
     #[test]
-    fn a_file_that_does_not_decide_keeps_the_log_as_it_is() {
+    fn requests_are_logged_unless_the_file_says_otherwise() {
         let configure = |logs_requests, running: Option<&Config>| {
             let proxy = Proxy { logs_requests, ..Proxy::default() };
-            Config::plan_settings(&proxy, &[], running, &[])
+            Config::plan_settings(&proxy, &[], running, &[], &[])
                 .with_plain_routes(&create_table(&["web a"]))
         };
-        let silent = configure(None, None);
-        let logging = configure(Some(true), Some(&silent));
+        let silent = configure(Some(false), None);
+        let logging = configure(None, Some(&silent));
         assert!(logging.logs_requests() && !silent.logs_requests());
         assert!(!logging.has_settings_of(&silent));
-        assert!(configure(None, Some(&logging)) == logging);
+        assert!(configure(Some(true), Some(&logging)) == logging);
         assert!(configure(Some(false), Some(&logging)) == silent);
     }
 }

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Kind, ServiceError,
-    api::{ServiceSpec, Task, TaskState},
+    api::{Task, TaskState},
     change::{PREVIOUS_IMAGE_LABEL, diff_specs},
     job_labels::{forget_runs, has_schedule},
     pins::remove_constraints,
@@ -27,7 +27,6 @@ use crate::{
         service::StackService,
         workflow::{Condition, Workflow},
     },
-    writers::{is_replaced, list_written},
 };
 
 const IMAGE: &str = "/TaskTemplate/ContainerSpec/Image";
@@ -181,20 +180,6 @@ impl Release {
             release
         });
         left.list_differing(&right).is_subset(&(&self.jobs | &other.jobs))
-    }
-
-    /// Returns whether a service would get data back that another one has taken over in the `running` release. Swarm's
-    /// own rollback would then leave the service stopped, or start it beside that other one.
-    pub fn needs_handover(&self, running: &Self) -> bool {
-        let read = |spec: &Value| ServiceSpec::deserialize(spec).unwrap_or_default();
-        let present = Vec::from_iter(running.services.values().map(read));
-        self.list_servers().map(read).any(|wanted| {
-            let Some(own) = present.iter().find(|one| one.name == wanted.name) else {
-                return false;
-            };
-            let regained = &list_written(&wanted) - &list_written(own);
-            is_replaced(own) || present.iter().any(|one| !list_written(one).is_disjoint(&regained))
-        })
     }
 
     /// Returns the specifications of the services that are not jobs.
