@@ -3,32 +3,24 @@
 mod identity;
 mod new_hosts;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
-use futures_util::future::try_join_all;
 #[doc(hidden)]
 pub use skep_access::team::forget_lost;
-use skep_access::{Cluster, ClusterError, ClusterRecord, Home, store::user_ssh::UserSsh, team};
+use skep_access::{Cluster, ClusterError, Home, store::user_ssh::UserSsh, team};
 use skep_context::Context;
-use skep_guest::adopt::AdoptError;
+use skep_lifecycle::machines::{
+    attach,
+    host_keys::{self, refresh_pins},
+    moved_hosts::follow_hosts,
+    ssh_routes::{follow_users, update_routes},
+};
 pub use skep_lifecycle::machines::{
     attach::{ExistingCluster, list_foreign_logins},
     host_keys::{HostKeys, update_pins},
 };
 #[doc(hidden)]
 pub use skep_lifecycle::machines::{key_file::replace_keys, unknown_host::VisitedHost};
-use skep_lifecycle::{
-    machines::{
-        attach,
-        host_keys::{self, refresh_pins},
-        moved_hosts::follow_hosts,
-        ssh_routes::{follow_users, update_routes},
-    },
-    network::{encryption::list_obstacles, facts::Inspection},
-};
 use skep_machine::DriverKind;
 use skep_model::{Advice, ClusterName};
 use skep_spec::{ClusterFile, ClusterSpec, UserEnvironment};
@@ -127,52 +119,6 @@ pub async fn list_unpinned_keys(
     // The keys that the store has of another cluster's hosts do not count.
     let home = select_store(home, name, file, user, context).await?;
     list_missing_keys(&home, name, &spec, path, find_own_keys(user).as_deref(), context).await
-}
-
-/// Returns why a new file should not encrypt the traffic between its hosts; nothing if it can.
-///
-/// # Errors
-/// As [`ClusterFile::to_hosts`] and [`select_store`].
-#[doc(hidden)]
-pub async fn list_encryption_obstacles(
-    home: &Home,
-    name: &ClusterName,
-    file: &ClusterFile,
-    user: UserEnvironment<'_>,
-    context: Context<'_>,
-) -> Result<Vec<String>, ClusterError> {
-    let spec = file.to_hosts(user, context).await?;
-    let home = spec.configure_home(&select_store(home, name, file, user, context).await?);
-    let in_use = || vec!["the hosts have a swarm already, which keeps its setting".to_owned()];
-    if home.has_cluster(name) {
-        return Ok(in_use());
-    }
-    let mut record = ClusterRecord::new(name.clone(), DriverKind::Ssh);
-    spec.apply_to(&mut record, &BTreeSet::new())?;
-    let inspection = Inspection::new(&record, true);
-    let hosts = list_hosts(name, &spec);
-    let each =
-        hosts.iter().map(|host| attach::inspect_new_host(&home, name, host, &inspection, context));
-    let mut networks = BTreeMap::new();
-    for (host, found) in hosts.iter().zip(try_join_all(Vec::from_iter(each)).await?) {
-        match found {
-            Some(Ok(found)) if found.network.is_node => return Ok(in_use()),
-            Some(Ok(found)) => drop(networks.insert(host.name.clone(), found.network)),
-            Some(Err(AdoptError::Taken { machine, mut reason })) => {
-                reason.text = format!("{machine} {}", reason.text);
-                context.events.warn("", reason);
-                return Ok(in_use());
-            }
-            Some(Err(error)) => return Ok(vec![error.to_string()]),
-            None => {
-                return Ok(vec![format!(
-                    "{}: the test for ESP needs a login with sudo",
-                    host.name
-                )]);
-            }
-        }
-    }
-    Ok(list_obstacles(&record, &networks).iter().map(|check| check.reason().text).collect())
 }
 
 /// Returns whether a file lists existing hosts for the cluster `name`.

@@ -161,6 +161,8 @@ pub enum Operation {
     #[non_exhaustive]
     ConfigureNetwork {
         settings: NetworkSettings,
+        /// Whether a running cluster only gets the firewall because that is the default.
+        is_upkeep: bool,
         addresses: PrivateAddresses,
         /// The hosts that are about to join.
         newcomers: Vec<MachineName>,
@@ -454,6 +456,8 @@ impl Operation {
         match self {
             Self::InstallHealthCheck(install) => install.is_upkeep(),
             Self::PinVolumes(pin) => pin.is_upkeep,
+            Self::ConfigureNetwork { is_upkeep, .. } => *is_upkeep,
+            Self::UpdateFirewall(update) => update.plan.as_ref().is_some_and(|plan| plan.is_upkeep),
             _ => false,
         }
     }

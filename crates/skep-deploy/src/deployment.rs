@@ -127,9 +127,9 @@ pub struct DeployOptions {
     pub timeout: Option<Duration>,
     /// Values of `X-Registry-Auth` by the host of their registry. The nodes get them to pull images.
     pub credentials: BTreeMap<String, SecretString>,
-    /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. The caller then
-    /// runs [`Preparations::copies`].
-    pub copies_binds: bool,
+    /// Whether read-only binds of this host's files are copied to the nodes, unless a mount has them. By default they
+    /// are, unless a node has their path. The caller then runs [`Preparations::copies`].
+    pub copies_binds: Option<bool>,
     /// Whether the stack returns to its last good revision if its services do not converge, as it does by default.
     pub rolls_back: bool,
     /// Whether the deployment follows an edit during a watch, and so gets no revision.
@@ -205,6 +205,8 @@ pub struct Preparations {
     pub losses: Vec<String>,
     /// What the user must confirm, by the service or the directory that it is about.
     pub confirmations: BTreeMap<String, String>,
+    /// Whether the stack has or had copies of bound files, of which the nodes may keep old ones.
+    pub(crate) has_copies: bool,
     /// Further lines of the plan.
     pub(crate) notes: Vec<String>,
     /// The services whose tasks are replaced anyway, so that another plan can give them names for their data, pins and
@@ -331,7 +333,8 @@ impl Deployment {
     }
 
     fn copies_binds(&self) -> bool {
-        self.options.copies_binds && !list_host_binds(&self.project, &self.workflow).is_empty()
+        self.options.copies_binds != Some(false)
+            && !list_host_binds(&self.project, &self.workflow).is_empty()
     }
 
     /// Returns what the stack may need the node program for.
@@ -423,9 +426,19 @@ impl Deployment {
                 check_isolable(&project)?;
             }
             needs =
-                Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(access), cancel))
+                Box::pin(self.resolve_binds(&mut project, cluster.record(), Some(current), cancel))
                     .await?;
-            if !needs.copies.is_empty() || self.restoration.is_some() && self.options.copies_binds {
+            let mut mounts = current
+                .services
+                .iter()
+                .filter(|one| self.is_own(one))
+                .flat_map(|one| one.spec.task_template.container_spec.mounts());
+            needs.has_copies = !needs.copies.is_empty()
+                || self.options.copies_binds == Some(true)
+                || mounts.any(|mount| is_bind_copy(mount.source));
+            if !needs.copies.is_empty()
+                || self.restoration.is_some() && self.options.copies_binds == Some(true)
+            {
                 Box::pin(bind_copies::plan_copies(
                     &project,
                     &mut needs,

@@ -336,9 +336,8 @@ impl Rollout {
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;
-        let options = &self.deployment.options;
         let expired = Box::pin(remove_expired_images(&self.access, &self.plan.stack, cancel));
-        let unused = Box::pin(prune_nodes(&self.access, &self.plan, options.copies_binds, cancel));
+        let unused = Box::pin(prune_nodes(&self.access, &self.plan, self.needs.has_copies, cancel));
         // Expired images only take space, and the deployment has warned of a history that cannot be read.
         tokio::join!(expired, unused).1
     }

@@ -16,17 +16,6 @@ use crate::{
     origin::find_origin,
 };
 
-/// Only the hosts know whether they can encrypt, so that key begins as a comment.
-const NETWORK: &str = "
-[network]
-# Close the swarm's ports to strangers, and each published port without `x-skep-public`.
-firewall = true
-# Give the engines no TLS port, so that SSH is the only way to manage the hosts.
-engine-port = false
-# Encrypt the traffic between the hosts' containers. The hosts need ESP, and no NAT between them.
-# encrypt = true
-";
-
 /// Returns the name of a cluster's own file.
 pub fn name_environment(cluster: &ClusterName) -> String {
     format!("skep.{cluster}.toml")
@@ -86,13 +75,8 @@ pub fn is_from_own_file(cluster: &Cluster, directory: &Path) -> bool {
 /// for development are left out: `compose.override.yaml` and `.env`.
 pub fn describe_hosts(directory: &Path, cluster: &ClusterName, hosts: &[Address]) -> String {
     let mut text = format!(
-        "# A cluster of existing hosts. Commands find this file by the cluster's name.\n\n\
-         name = \"{cluster}\"\ndriver = \"ssh\"\n\n\
-         # Deletions of machines, stacks and data need the name on the command line.\nprotect = true\n\n\
-         # The keys of the hosts. Keep this file in version control, too.\n\
-         known-hosts = \"skep.{cluster}.known_hosts\"\n"
+        "name = \"{cluster}\"\ndriver = \"ssh\"\nknown-hosts = \"skep.{cluster}.known_hosts\"\n"
     );
-    text += NETWORK;
     let managers = if hosts.len() < 3 { 1 } else { 3 };
     for (place, (host, name)) in hosts.iter().zip(name_nodes(hosts)).enumerate() {
         let _ = writeln!(text, "\n[[node]]\nname = \"{name}\"\nhost = \"{host}\"");
@@ -102,9 +86,10 @@ pub fn describe_hosts(directory: &Path, cluster: &ClusterName, hosts: &[Address]
     let _ = writeln!(text, "\n[stack.{}]", name_stack(directory));
     let _ = writeln!(text, "compose = {}", toml::Value::from(files));
     text.extend((rules == Rules::Compose).then_some("rules = \"compose\"\n"));
-    let comment = if directory.join(format!(".env.{cluster}")).is_file() { "" } else { "# " };
-    let _ = writeln!(text, "{comment}env-file = [\".env.{cluster}\"]");
-    text + "build = true\nregistry-auth = true\ncopy-binds = true\n"
+    if directory.join(format!(".env.{cluster}")).is_file() {
+        let _ = writeln!(text, "env-file = [\".env.{cluster}\"]");
+    }
+    text + "build = true\nregistry-auth = true\n"
 }
 
 /// Calls nodes as `ssh` does their hosts, if that gives each a name of its own.

@@ -137,9 +137,13 @@ impl ClusterFile {
         &self.engine_versions
     }
 
-    /// Returns the value of `protect`.
+    /// Returns the value of `protect`, which is true for existing hosts by default.
     pub fn protects(&self) -> Option<bool> {
-        self.document.protect
+        self.document.protect.or(self
+            .document
+            .driver
+            .is_some_and(DriverKind::is_public)
+            .then_some(true))
     }
 
     /// Returns the path of `known-hosts`.

@@ -5,7 +5,12 @@ use std::path::Path;
 use skep_access::{Cluster, ClusterError, Home};
 use skep_deploy::{images::short_digest, ownership::find_project_of_file};
 
-use crate::{ClusterFile, discover::name_after, file::Editor, origin::locate};
+use crate::{
+    ClusterFile,
+    discover::name_after,
+    file::{Editor, FileError},
+    origin::locate,
+};
 
 /// Adds `project` and `secret-recipients` to the text of a new file at `path`.
 /// `entropy` must differ from call to call.
@@ -29,18 +34,10 @@ pub fn add_project_keys(
         )
     };
     let recipients = format!("{}.recipients", path.file_stem().unwrap_or_default().display());
-    let mut editor =
-        Editor::parse(text).map_err(|error| ClusterError::request(error.to_string()))?;
-    editor.add_described(
-        "project",
-        known.unwrap_or_else(new),
-        "Give a copy of this file for another project another value.",
-    );
-    editor.add_described(
-        "secret-recipients",
-        recipients,
-        "The public keys for which secrets and env files named *.age are encrypted.",
-    );
+    let invalid = |error: FileError| ClusterError::request(error.to_string());
+    let mut editor = Editor::parse(text).map_err(invalid)?;
+    editor.set(&["project"], known.unwrap_or_else(new)).map_err(invalid)?;
+    editor.set(&["secret-recipients"], recipients).map_err(invalid)?;
     Ok(editor.to_string())
 }
 

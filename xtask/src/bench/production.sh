@@ -59,8 +59,10 @@ for run in $(seq "$runs"); do
 done
 
 # The firewall stays on for the remaining figures.
+printf '[network]\nfirewall = false\n' >>skep.prod.toml
+deploy 1.22
 time_plans open
-printf '[network]\nfirewall = true\n' >>skep.prod.toml
+sed -i 's/^firewall = false/firewall = true/' skep.prod.toml
 deploy 1.22
 time_plans closed
 

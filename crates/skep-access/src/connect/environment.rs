@@ -44,7 +44,7 @@ impl Cluster {
         machine.system() != System::Found
             || !closed_engine_port(&self.files(&machine.name)).is_set()
                 && NetworkSettings::load(self.home(), &self.record().name)
-                    .is_ok_and(|one| !one.has_firewall())
+                    .is_ok_and(|one| !one.closes_engine_port())
     }
 }
 

@@ -1,7 +1,6 @@
 //! How the existing hosts of a cluster face the internet and each other: the mark `network.json`, schema 1.
 //!
 //! The settings belong to the cluster, so they also hold for commands without a file, and for the files of other projects.
-//! A release that does not know the mark refuses to change the cluster, because it would admit no new node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +24,7 @@ pub const ENCRYPTED_OPTION: &str = "encrypted";
 /// The option with the MTU of the network below an overlay network.
 pub const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 
-/// The table `[network]` of a cluster file. `None` keeps a setting as it is.
+/// The table `[network]` of a cluster file. `None` is an omitted key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetworkKeys {
@@ -38,15 +37,24 @@ pub struct NetworkKeys {
 /// The addresses at which nodes reach each other, where those differ from the addresses for SSH.
 pub type PrivateAddresses = BTreeMap<MachineName, Ipv4Addr>;
 
+/// Published ports by their stacks.
+pub type StackPorts = BTreeMap<String, BTreeSet<u16>>;
+
 /// The settings of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NetworkSettings {
     pub keys: NetworkKeys,
-    /// The stacks whose files ask for the firewall.
+    /// The stacks whose files do not turn the firewall off.
     pub closed_stacks: BTreeSet<String>,
-    /// The stacks, and the services outside of stacks, whose ports all stay public: their owners have not asked for it.
+    /// The stacks, and the services outside of stacks, whose ports all stay public: their owners have turned it off.
     pub open_stacks: BTreeSet<String>,
+    /// The ports that were open when the firewall came. Each stays open until its service says whether it is public.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub undecided_ports: StackPorts,
+    /// Whether no file has asked for the firewall, which then leaves the engines' TLS port open.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_implicit: bool,
     /// Whether the overlay traffic has not passed its test since hosts joined or the keys changed.
     pub is_untested: bool,
 }
@@ -78,6 +86,11 @@ impl NetworkSettings {
         self.keys.firewall == Some(true)
     }
 
+    /// Returns whether the firewall keeps strangers from the engines' TLS port.
+    pub fn closes_engine_port(&self) -> bool {
+        self.has_firewall() && !self.is_implicit
+    }
+
     /// Returns whether new overlay networks are encrypted.
     pub fn encrypts(&self) -> bool {
         self.keys.encrypt == Some(true)
@@ -94,6 +107,12 @@ impl NetworkSettings {
             || self.open_stacks.contains(stack)
             || label == "true"
             || label.split(',').any(|number| number.trim().parse() == Ok(port))
+            || self.is_undecided(stack, label, port)
+    }
+
+    /// Returns whether a published port is only open because it was open before the firewall.
+    pub fn is_undecided(&self, stack: &str, label: &str, port: u16) -> bool {
+        label.is_empty() && self.undecided_ports.get(stack).is_some_and(|all| all.contains(&port))
     }
 
     /// Returns whether the firewall keeps this host from a published port of a service.
@@ -103,32 +122,40 @@ impl NetworkSettings {
         self.has_firewall() && !self.is_public(stack, label, port)
     }
 
-    /// Returns the settings after a file with `keys` and the stacks `own` is applied, beside the stacks `others`.
+    /// Returns the settings after a file with `keys` and the stacks `own` is applied, beside the stacks `others`. Strangers
+    /// reach the `open` ports now, although their services do not call them public.
     #[must_use]
     pub fn with_file(
         &self,
         keys: NetworkKeys,
         own: &BTreeSet<String>,
         others: &BTreeSet<String>,
+        mut open: StackPorts,
     ) -> Self {
+        let is_wanted = keys.firewall != Some(false);
         let is_needed = self.has_firewall() && !self.closed_stacks.is_disjoint(others);
         let merged = NetworkKeys {
-            firewall: keys.firewall.filter(|_| !is_needed).or(self.keys.firewall),
+            firewall: Some(is_wanted || is_needed),
             engine_port: keys.engine_port.or(self.keys.engine_port),
             encrypt: keys.encrypt.or(self.keys.encrypt),
             mtu: keys.mtu.or(self.keys.mtu),
         };
-        if merged.firewall != Some(true) {
-            return Self { keys: merged, is_untested: self.is_untested, ..Self::default() };
+        let mut settings = Self { keys: merged, is_untested: self.is_untested, ..Self::default() };
+        if !settings.has_firewall() {
+            return settings;
         }
-        let closed_stacks = match keys.firewall {
-            Some(true) => &self.closed_stacks | own,
-            Some(false) => &self.closed_stacks - own,
-            // An older checkout of a project must not open its ports again.
-            None => self.closed_stacks.clone(),
+        let exempt = if self.keys.firewall == Some(false) { others } else { &self.open_stacks };
+        (settings.closed_stacks, settings.open_stacks) = match is_wanted {
+            true => (&self.closed_stacks | own, exempt - own),
+            false => (&self.closed_stacks - own, exempt | own),
         };
-        let open = if self.has_firewall() { &self.open_stacks } else { others };
-        Self { keys: merged, open_stacks: &(open | own) - &closed_stacks, closed_stacks, ..*self }
+        open.retain(|stack, _| {
+            !(settings.open_stacks.contains(stack)
+                || keys.firewall.is_some() && own.contains(stack))
+        });
+        settings.undecided_ports = open;
+        settings.is_implicit = keys.firewall != Some(true) && !self.closes_engine_port();
+        settings
     }
 
     /// Adds the cluster's options to the request that creates a network, unless the network has its own.
@@ -163,21 +190,32 @@ mod tests {
     fn a_file_only_decides_about_the_ports_of_its_own_stacks() {
         let names = |text: &str| BTreeSet::from_iter(text.split_whitespace().map(String::from));
         let mut settings = NetworkSettings::default();
-        for (own, firewall, others, open) in [
-            ("blog", None, "", None),
-            ("shop", Some(true), "blog", Some("blog")),
-            ("shop", None, "blog", Some("blog")),
-            ("wiki", None, "blog shop by-hand", Some("blog wiki")),
-            ("blog", Some(true), "shop wiki", Some("wiki")),
-            ("shop", Some(false), "blog wiki", Some("shop wiki")),
-            ("blog", Some(false), "shop wiki", None),
+        // Each stack publishes port 1 before the firewall comes, and port 2 later.
+        for (own, firewall, others, old, new) in [
+            ("blog", None, "shop wiki", "blog shop wiki", ""),
+            ("shop", Some(true), "blog wiki", "blog wiki", ""),
+            ("shop", None, "blog wiki", "blog wiki", ""),
+            ("wiki", Some(false), "blog shop", "blog wiki", "wiki"),
+            ("shop", Some(false), "blog wiki", "blog shop wiki", "shop wiki"),
+            ("blog", Some(false), "shop wiki", "blog shop wiki", "blog shop wiki"),
+            ("blog", None, "shop wiki", "blog shop wiki", "shop wiki"),
         ] {
-            let keys = NetworkKeys { firewall, ..NetworkKeys::default() };
-            settings = settings.with_file(keys, &names(own), &names(others));
-            let found = settings.has_firewall().then(|| settings.open_stacks.clone());
-            assert_eq!(found, open.map(names), "{own} with {firewall:?}");
-            assert_eq!(settings.with_file(keys, &names(own), &names(others)), settings);
+            let list_open = |settings: &NetworkSettings, port| {
+                let mut stacks = names("blog shop wiki");
+                stacks.retain(|one| !settings.has_firewall() || settings.is_public(one, "", port));
+                stacks
+            };
+            let apply = |settings: &NetworkSettings| {
+                let keys = NetworkKeys { firewall, ..NetworkKeys::default() };
+                let open = list_open(settings, 1).into_iter().map(|stack| (stack, [1].into()));
+                settings.with_file(keys, &names(own), &names(others), open.collect())
+            };
+            settings = apply(&settings);
+            let found = [1, 2].map(|port| list_open(&settings, port));
+            assert_eq!(found, [old, new].map(names), "{own} with {firewall:?}");
+            assert_eq!(apply(&settings), settings);
         }
+        assert!(settings.is_implicit && !settings.is_public("blog", "false", 1));
     }
 
     #[test]

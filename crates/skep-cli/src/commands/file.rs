@@ -182,6 +182,15 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
     if preview.additional.iter().any(is_installed) {
         context.say("note: the next `skep up` installs this release's node program, and replaces none of your tasks");
     }
+    if preview
+        .additional
+        .iter()
+        .any(|one| one.is_upkeep() && matches!(one, Operation::UpdateFirewall(_)))
+    {
+        context.say(
+            "note: the next `skep up` closes the swarm's ports to all but its nodes; published ports that are open stay open",
+        );
+    }
     for stack in preview.list_protected_stacks() {
         context.say(&format!(
             "note: the next `skep up` pins and labels the data of stack {stack}, and replaces none of your tasks"

@@ -66,6 +66,7 @@ pub fn revoke_client_certificates<'a>(
         Ok(vec![
             Operation::ConfigureNetwork {
                 settings,
+                is_upkeep: false,
                 addresses: Default::default(),
                 newcomers: Vec::new(),
             }

@@ -171,7 +171,7 @@ impl Run<'_> {
                 .await
             }),
 
-            Operation::ConfigureNetwork { settings, addresses, newcomers } => {
+            Operation::ConfigureNetwork { settings, addresses, newcomers, .. } => {
                 boxed(executor.configure_network(settings, addresses, newcomers))
             }
             Operation::UpdateFirewall(update) => {

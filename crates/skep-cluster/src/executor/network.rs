@@ -9,7 +9,10 @@ use skep_access::{
     },
     team,
 };
-use skep_deploy::{deployment::Deployment, overlay::configure_overlay, rollout::Rollout};
+use skep_deploy::{
+    deployment::Deployment, earlier_releases::exclude_earlier_releases, overlay::configure_overlay,
+    rollout::Rollout,
+};
 use skep_lifecycle::network::{
     encryption,
     facts::Inspection,
@@ -52,6 +55,7 @@ impl Executor<'_> {
         self.check_newcomers(settings, addresses, newcomers).await?;
         update_record(home, name, self.context, |record| assign_addresses(record, addresses))
             .await?;
+        exclude_earlier_releases(home, self.open_cluster()?.record())?;
         Ok(settings.save(home, name)?)
     }
 

@@ -93,6 +93,9 @@ impl Run<'_> {
         let mut addresses: PrivateAddresses = spec.private_addresses.clone();
         addresses.retain(|machine, _| newcomers.contains(machine));
         // It refuses an engine or a kernel that cannot exchange encrypted traffic with the others.
-        self.run_nested(Operation::ConfigureNetwork { settings, addresses, newcomers }.into()).await
+        self.run_nested(
+            Operation::ConfigureNetwork { settings, addresses, newcomers, is_upkeep: false }.into(),
+        )
+        .await
     }
 }

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use skep_access::{
-    Cluster, ClusterError, ClusterRecord,
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
     state::survey::{Part, Survey},
-    store::network::{NetworkSettings, closed_engine_port},
+    store::network::{NetworkKeys, NetworkSettings, closed_engine_port},
 };
 use skep_deploy::overlay::{contradicts_keys, is_ingress_outdated, list_overlays};
 use skep_lifecycle::machines::drift::list_drift;
 use skep_lifecycle::network::{
-    encryption,
+    encryption::{self, crosses_internet},
     facts::{HostNetwork, Inspection},
-    firewall::{FirewallPlan, FirewallUpdate, REMOVAL_COMMAND},
+    firewall::{FirewallPlan, FirewallUpdate},
     other_firewalls::check_other_firewalls,
     pools::check_pools,
     ports::{Exposure, Publisher, describe_ports},
@@ -44,6 +44,8 @@ pub(super) struct NetworkComparison<'a> {
     cluster: Option<&'a Cluster>,
     target: &'a ClusterRecord,
     spec: &'a ClusterSpec,
+    /// Those of the spec, with the defaults that depend on the hosts.
+    keys: NetworkKeys,
     current: NetworkSettings,
     state: NetworkState,
     overlays: Vec<Value>,
@@ -64,6 +66,7 @@ impl<'a> NetworkComparison<'a> {
             cluster,
             target,
             spec,
+            keys: spec.network,
             current,
             state,
             overlays: Vec::new(),
@@ -72,14 +75,72 @@ impl<'a> NetworkComparison<'a> {
     }
 
     pub(super) fn inspection(&self) -> Inspection {
-        Inspection::new(self.target, self.begins_encryption())
+        Inspection::new(self.target, self.begins_encryption() || self.may_choose_encryption())
     }
 
     /// Returns whether a host is about to encrypt for the first time. The cluster's readings report later obstacles, which
     /// must neither prevent nor delay a deployment.
     fn begins_encryption(&self) -> bool {
-        self.spec.network.encrypt.unwrap_or(self.current.encrypts())
+        self.keys.encrypt.unwrap_or(self.current.encrypts())
             && (self.has_newcomers() || !self.current.encrypts())
+    }
+
+    /// Returns whether the swarm is new, and neither a file nor an interrupted run has decided about encryption.
+    fn may_choose_encryption(&self) -> bool {
+        self.target.driver.is_public()
+            && self.keys.encrypt.or(self.current.keys.encrypt).is_none()
+            && self.target.swarm.is_none()
+            && self.state.hosts.values().all(|host| !host.is_node)
+    }
+
+    /// Encrypts a new swarm if its hosts can. Otherwise the traffic must not begin to cross the internet in clear text.
+    fn choose_encryption(&mut self) -> Vec<Check> {
+        if self.keys.encrypt.or(self.current.keys.encrypt).is_some() {
+            return Vec::new();
+        }
+        let is_new = self.may_choose_encryption();
+        let mut obstacles = Vec::new();
+        if is_new {
+            obstacles = encryption::list_obstacles(self.target, &self.state.hosts);
+            if obstacles.is_empty() {
+                self.keys.encrypt = Some(true);
+                return obstacles;
+            }
+        }
+        let has_joined = |one: &MachineRecord| {
+            one.node.is_some() || self.state.hosts.get(&one.name).is_some_and(|host| host.is_node)
+        };
+        let is_exposed = crosses_internet(self.target, |one| one.role.is_some())
+            && !crosses_internet(self.target, has_joined);
+        if !is_exposed {
+            return Vec::new();
+        }
+        let found = "it would cross the internet in clear text";
+        let fix = match is_new {
+            true => {
+                "remove the obstacles to encryption, or accept that with `encrypt = false` in [network]"
+            }
+            false => {
+                "set `encrypt` in [network]: true (encryption.md#encrypt-a-running-cluster), or false to accept that"
+            }
+        };
+        obstacles.push(Check::fail("the traffic between the hosts", found, fix));
+        obstacles
+    }
+
+    /// Returns the key `firewall`. A command without a file leaves a firewall off that a file has turned off.
+    fn choose_firewall(&self) -> Option<bool> {
+        let is_kept = self.spec.checkout.is_none() && self.current.keys.firewall == Some(false);
+        self.keys.firewall.or(is_kept.then_some(false))
+    }
+
+    /// Returns whether a running cluster gets nothing but the firewall, and only because that is the default.
+    fn is_upkeep(&self, settings: &NetworkSettings) -> bool {
+        let had_open_stacks = settings.open_stacks != self.current.open_stacks;
+        self.keys.firewall.is_none()
+            && (self.current.keys.firewall.is_none() || had_open_stacks)
+            && NetworkKeys { firewall: Some(true), ..self.current.keys } == settings.keys
+            && !self.has_newcomers()
     }
 
     /// Observes the cluster, and plans. `new_hosts` are those that the cluster does not have yet.
@@ -89,23 +150,14 @@ impl<'a> NetworkComparison<'a> {
         new_hosts: BTreeMap<MachineName, HostNetwork>,
         cancel: &CancellationToken,
     ) -> Result<NetworkPlan, ClusterError> {
-        let has_settings = self.current != NetworkSettings::default()
-            || self.spec.network != Default::default()
-            || !self.spec.private_addresses.is_empty();
-        let compares_network = has_settings || !new_hosts.is_empty();
-        if !compares_network && !self.target.driver.adopts_hosts() {
+        if !self.target.driver.is_public() {
             return Ok(NetworkPlan::default());
         }
-        self.observe(survey, compares_network, cancel).await?;
+        self.observe(survey, cancel).await?;
         let drift = self.plan_drift(survey);
-        let mut warnings = self.require_passed(drift.checks.clone())?;
-        if !compares_network {
-            let upcoming =
-                Upcoming { services: Vec::new(), data_port: self.spec.swarm.data_path_port };
-            warnings.extend(self.check_firewalls(&self.current, &upcoming));
-            return Ok(NetworkPlan { drift, warnings, ..NetworkPlan::default() });
-        }
         self.state.hosts.extend(new_hosts);
+        let checks = [drift.checks.clone(), self.choose_encryption()].concat();
+        let mut warnings = self.require_passed(checks)?;
         let mut settings = self.choose_settings();
         let upcoming = Upcoming {
             services: self
@@ -123,7 +175,11 @@ impl<'a> NetworkComparison<'a> {
         self.refuse_undeployed_labels(&settings, &upcoming)?;
         let overlay = self.plan_overlay(&settings)?;
         settings.is_untested |= overlay.is_some();
-        let before_joins = [self.plan_settings(&settings), self.plan_firewall(&settings, upcoming)];
+        let is_upkeep = self.is_upkeep(&settings);
+        let before_joins = [
+            self.plan_settings(&settings, is_upkeep),
+            self.plan_firewall(&settings, upcoming, is_upkeep),
+        ];
         Ok(NetworkPlan {
             before_joins: before_joins.into_iter().flatten().collect(),
             engine_ports: self.plan_engine_ports(&settings),
@@ -157,14 +213,13 @@ impl<'a> NetworkComparison<'a> {
                 .machine(host.machine.as_str())
                 .is_some_and(|one| !is_omitted(self.spec, one))
         });
-        let has_firewall = self.spec.network.firewall.unwrap_or(self.current.has_firewall());
+        let has_firewall = self.choose_firewall() != Some(false);
         DriftPlan::new(&hosts, self.spec.stacks.as_deref().unwrap_or_default(), has_firewall)
     }
 
     async fn observe(
         &mut self,
         survey: &Survey,
-        asks_swarm: bool,
         cancel: &CancellationToken,
     ) -> Result<(), ClusterError> {
         let Some(cluster) = self.cluster else { return Ok(()) };
@@ -173,9 +228,8 @@ impl<'a> NetworkComparison<'a> {
             names.filter(|name| matches!(survey.part(name), Some(Part::Off(_)))).collect();
         self.skipped.extend(list_skipped_hosts(self.spec, self.target, survey));
         let swarm = survey.swarm_of_cluster(cluster.record()).filter(|swarm| swarm.nodes.is_some());
-        let manager = swarm
-            .filter(|_| asks_swarm)
-            .and_then(|swarm| swarm.managers.iter().find_map(|one| survey.engine(one)));
+        let manager =
+            swarm.and_then(|swarm| swarm.managers.iter().find_map(|one| survey.engine(one)));
         let swarm = async {
             let Some(manager) = manager else { return Ok((None, Vec::new())) };
             let swarm = SwarmNetwork::observe(manager, cancel).await?;
@@ -200,7 +254,7 @@ impl<'a> NetworkComparison<'a> {
     }
 
     fn sets_overlays(&self) -> bool {
-        self.spec.network.encrypt.is_some() || self.spec.network.mtu.is_some()
+        self.keys.encrypt.is_some() || self.keys.mtu.is_some()
     }
 
     /// Returns whether a swarm exists, but has no leader. The cluster is planned again once it has one.
@@ -233,12 +287,10 @@ impl<'a> NetworkComparison<'a> {
                 .chain(self.spec.later_stacks.iter().cloned()),
         );
         let all = BTreeSet::from_iter(self.state.services().iter().map(|one| one.stack.clone()));
-        let mut others = &(&all - &own) - &of_skep;
-        // The rules of a removed cluster outlive its settings, and what they close must not become public.
-        if !self.current.has_firewall() {
-            others = &others - &self.state.list_closed_stacks();
-        }
-        self.current.with_file(self.spec.network, &(&own - &of_skep), &others)
+        let others = &(&all - &own) - &of_skep;
+        let keys = NetworkKeys { firewall: self.choose_firewall(), ..self.keys };
+        let open = self.state.list_undecided_ports(&self.current);
+        self.current.with_file(keys, &(&own - &of_skep), &others, open)
     }
 
     fn check_hosts(&self, settings: &NetworkSettings, upcoming: &Upcoming) -> Vec<Check> {
@@ -252,19 +304,6 @@ impl<'a> NetworkComparison<'a> {
             checks.extend(check_pools(pools, &state.hosts));
         }
         checks.extend(self.check_firewalls(settings, upcoming));
-        for machine in &target.machines {
-            let Some(host) = state.hosts.get(&machine.name) else { continue };
-            if host.has_firewall && settings.keys.firewall.or(spec.network.firewall).is_none() {
-                let fix = format!(
-                    "set `firewall = true` in [network], or run `{REMOVAL_COMMAND}` on the host"
-                );
-                checks.push(Check::warn(
-                    machine.name.as_str(),
-                    "it has the firewall of an earlier cluster",
-                    fix,
-                ));
-            }
-        }
         checks
     }
 
@@ -322,18 +361,24 @@ impl<'a> NetworkComparison<'a> {
         ))
     }
 
-    fn plan_settings(&self, settings: &NetworkSettings) -> Option<Operation> {
+    fn plan_settings(&self, settings: &NetworkSettings, is_upkeep: bool) -> Option<Operation> {
         let recorded = |name: &MachineName| self.cluster?.record().machine(name.as_str())?.address;
         let mut addresses = self.spec.private_addresses.clone();
         addresses.retain(|name, address| recorded(name) != Some(*address));
         (*settings != self.current || !addresses.is_empty()).then(|| Operation::ConfigureNetwork {
             settings: settings.clone(),
+            is_upkeep: is_upkeep && addresses.is_empty(),
             addresses,
             newcomers: self.list_newcomers(),
         })
     }
 
-    fn plan_firewall(&self, settings: &NetworkSettings, upcoming: Upcoming) -> Option<Operation> {
+    fn plan_firewall(
+        &self,
+        settings: &NetworkSettings,
+        upcoming: Upcoming,
+        is_upkeep: bool,
+    ) -> Option<Operation> {
         let outdated = self.state.list_outdated(self.target, settings, &upcoming);
         let running = self.state.services();
         let exposure = Exposure::new(running, &upcoming.services, settings);
@@ -350,7 +395,7 @@ impl<'a> NetworkComparison<'a> {
             Vec::from_iter(names.filter(|name| outdated.contains(name) || may_change(name)));
         hosts.first()?;
         let exposure = settings.has_firewall().then_some(exposure);
-        let plan = Some(FirewallPlan { hosts, skipped: self.skipped.clone(), exposure });
+        let plan = Some(FirewallPlan { hosts, skipped: self.skipped.clone(), exposure, is_upkeep });
         Some(Operation::UpdateFirewall(Box::new(FirewallUpdate { upcoming, plan, is_last: false })))
     }
 
@@ -374,9 +419,7 @@ impl<'a> NetworkComparison<'a> {
         }
         let has_options = settings.has_overlay_options();
         let replaces_ingress = match self.state.swarm {
-            Some(_) => {
-                self.sets_overlays() && is_ingress_outdated(&self.overlays, self.spec.network)
-            }
+            Some(_) => self.sets_overlays() && is_ingress_outdated(&self.overlays, self.keys),
             None => has_options,
         };
         self.refuse_used_networks(replaces_ingress)?;
@@ -393,7 +436,7 @@ impl<'a> NetworkComparison<'a> {
             for network in &project.networks {
                 let known = self.overlays.iter().find(|one| one["Name"] == *network.name);
                 let Some((known, create)) = known.zip(network.create.as_ref()) else { continue };
-                if contradicts_keys(known, &create["Options"], self.spec.network) {
+                if contradicts_keys(known, &create["Options"], self.keys) {
                     networks.insert(network.name.as_str());
                     users.insert(project.stack.as_str());
                 }

@@ -15,6 +15,10 @@ pub(super) fn describe_settings(
     parts.extend(addresses.iter().map(|(machine, address)| format!("{machine} at {address}")));
     parts
         .extend(settings.open_stacks.iter().map(|stack| format!("{stack} keeps its ports public")));
+    for (stack, ports) in &settings.undecided_ports {
+        let ports = Vec::from_iter(ports.iter().map(u16::to_string)).join(" ");
+        parts.push(format!("{stack} keeps {ports} open"));
+    }
     format!("~ set the network: {}", parts.join(", "))
 }
 

@@ -33,7 +33,7 @@ use skep_swarm::{Node, Quorum};
 use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
-pub use self::{backups::read_last_backup, network::describe_open_ports};
+pub use self::{backups::read_last_backup, network::has_undecided_engine_port};
 
 /// From then on, `up` renews the certificate of an engine.
 const CERTIFICATE_MARGIN: i64 = 30 * DAY;

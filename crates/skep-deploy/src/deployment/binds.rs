@@ -15,7 +15,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{BindCopy, Deployment, Preparations};
+use super::{BindCopy, Current, Deployment, Preparations};
 use crate::tree::{join_path, resolve_links};
 
 /// Returns the paths of this host that services bind.
@@ -43,7 +43,7 @@ impl Deployment {
         &self,
         project: &mut Project,
         record: &ClusterRecord,
-        access: Option<&SwarmAccess>,
+        current: Option<&Current<'_>>,
         cancel: &CancellationToken,
     ) -> Result<Preparations, ClusterError> {
         let recorded = || {
@@ -60,7 +60,7 @@ impl Deployment {
             {
                 continue;
             }
-            if inside.is_none() && self.options.copies_binds {
+            if inside.is_none() && self.is_copied(project, &path, record, current, cancel).await {
                 check_copyable(project, &path)?;
                 let copy = BindCopy::read(&path, &self.workflow.directory).await?;
                 replace_source(project, &path, &copy.path());
@@ -68,9 +68,11 @@ impl Deployment {
                 continue;
             }
             let Some(inside) = inside else {
-                let may_exist = match access {
+                let may_exist = match current {
                     _ if self.outlook.runs_scripts => true,
-                    Some(access) => may_exist_on_a_node(&path, access, cancel).await,
+                    Some(current) => {
+                        find_on_nodes(&path, current.access, cancel).await != Some(false)
+                    }
                     None => !record.driver.features().makes_machines,
                 };
                 unmounted.extend((!may_exist).then_some(path));
@@ -84,16 +86,40 @@ impl Deployment {
         if unmounted.is_empty() { Ok(needs) } else { Err(self.refuse_binds(&unmounted, record)) }
     }
 
+    /// Returns whether the nodes get a copy of a path that no mount has.
+    async fn is_copied(
+        &self,
+        project: &Project,
+        path: &Path,
+        record: &ClusterRecord,
+        current: Option<&Current<'_>>,
+        cancel: &CancellationToken,
+    ) -> bool {
+        if let Some(is_copied) = self.options.copies_binds {
+            return is_copied;
+        }
+        // The refusal of a writable bind then suggests a mount.
+        if self.outlook.runs_scripts
+            || record.driver.can_mount() && check_copyable(project, path).is_err()
+        {
+            return false;
+        }
+        let Some(current) = current else { return check_copyable(project, path).is_ok() };
+        // A node that does not answer must not change what the tasks bind.
+        let mut mounts =
+            current.services.iter().flat_map(|one| one.spec.task_template.container_spec.mounts());
+        !mounts.any(|mount| Path::new(mount.source) == path)
+            && find_on_nodes(path, current.access, cancel).await != Some(true)
+    }
+
     fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
         let stack = &self.project.stack;
         let listed = Vec::from_iter(paths.iter().map(|path| path.display().to_string()));
         let text =
             format!("stack {stack} binds paths that only this host has: {}", listed.join(", "));
         if !record.driver.can_mount() {
-            let fix = match self.outlook.is_owned {
-                true => format!("add `copy-binds = true` to [stack.{stack}] in the cluster file"),
-                false => "use `configs` or a named volume, or copy the files into the image".into(),
-            };
+            let fix =
+                format!("delete `copy-binds = false` from [stack.{stack}] in the cluster file");
             return ClusterError::refusal(text, fix);
         }
         let mounts = suggest_mounts(stack, &self.workflow.directory, paths);
@@ -156,18 +182,21 @@ fn suggest_mounts(stack: &str, directory: &Path, paths: &[PathBuf]) -> Vec<Strin
     chosen.into_iter().zip(1..).map(name).collect()
 }
 
-async fn may_exist_on_a_node(
+/// Returns whether a node has a path; `None` if only a node that has not answered may have it.
+async fn find_on_nodes(
     path: &Path,
     access: &SwarmAccess,
     cancel: &CancellationToken,
-) -> bool {
+) -> Option<bool> {
     let command = &Command::new("test").arg("-e").arg(path.to_string_lossy()).as_root();
-    // `None` is unknown, and counts as a node that may have the path.
     let each = access.reached.iter().map(|node| async move {
-        access.log_in(node, cancel).await.ok()?.run_any(command, cancel).await.ok()
+        let output = access.log_in(node, cancel).await.ok()?.run_any(command, cancel).await.ok()?;
+        Some(output.code)
     });
-    !access.list_unreached().is_empty()
-        || join_all(each).await.iter().any(|output| output.as_ref().is_none_or(|one| one.code != 1))
+    let codes = join_all(each).await;
+    let is_missing =
+        access.list_unreached().is_empty() && codes.iter().all(|code| *code == Some(1));
+    codes.contains(&Some(0)).then_some(true).or(is_missing.then_some(false))
 }
 
 #[cfg(test)]

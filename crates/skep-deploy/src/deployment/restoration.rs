@@ -116,7 +116,7 @@ impl Deployment {
         deployment.options.prunes = true;
         deployment.options.rolls_back = false;
         deployment.options.copies_binds =
-            !bind_copies::find_digests(release.list_servers()).is_empty();
+            Some(!bind_copies::find_digests(release.list_servers()).is_empty());
         deployment.restoration = Some(Box::new(Restoration {
             spared: list_spared(&revision, running),
             migration_note: describe_migrations(&revision, running),

@@ -64,7 +64,7 @@ impl Supplies {
         let access = connect_machines(cluster, machines, cancel).await?;
         let digests = services.iter().flat_map(list_digests).collect();
         let mut files = Vec::new();
-        for stack in project.iter().filter(|stack| stack.options.copies_binds) {
+        for stack in project.iter().filter(|stack| stack.copies_binds()) {
             let bound = list_host_binds(&stack.project, &stack.workflow);
             files.extend(bound.into_iter().map(|path| (path, &*stack.workflow.directory)));
         }

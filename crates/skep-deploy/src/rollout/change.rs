@@ -2,7 +2,7 @@
 
 use skep_service::{
     Kind,
-    stack::{Action, Change, PAUSED, Plan, Step, TaskEffect},
+    stack::{Action, Change, PAUSED, PUBLIC_LABEL, Plan, Step, TaskEffect},
     storage::{BUILT_LABEL, SAVED_LABEL, UNPINNED_LABEL},
 };
 
@@ -85,6 +85,7 @@ impl StackChange {
     pub(super) fn only_protects_data(&self) -> bool {
         let is_derived = |change: &Change| match change.field.strip_prefix("Labels.") {
             Some(UNPINNED_LABEL) => change.new.is_some(),
+            Some(PUBLIC_LABEL) => change.old.is_none() && change.new == Some("false".into()),
             Some(label) => [BUILT_LABEL, SAVED_LABEL].contains(&label),
             None => change.is_pin(),
         };

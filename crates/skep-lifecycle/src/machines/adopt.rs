@@ -214,7 +214,9 @@ impl Adoption<'_> {
         let home = self.cluster.home();
         let mark = closed_engine_port(&self.cluster.files(&self.machine.name));
         let of_cluster = NetworkSettings::load(home, &self.cluster.record().name)?.keys.engine_port;
-        if found.ca.is_none() && home.engine_port.or(of_cluster) == Some(false) {
+        // The scripts of docker-machine need the port of a machine that is created individually.
+        let has_port = home.engine_port.or(of_cluster).unwrap_or(self.machine.role.is_none());
+        if found.ca.is_none() && !has_port {
             mark.set(marks::Nothing {})?;
         }
         Ok(!mark.is_set())

@@ -1,8 +1,8 @@
 //! What keeps hosts from using a private network, or from encrypting. Swarm reports none of it, and drops the packets.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::Ipv4Addr};
 
-use skep_access::{ClusterRecord, store::network::PrivateAddresses};
+use skep_access::{ClusterRecord, MachineRecord, store::network::PrivateAddresses};
 use skep_model::{Check, EngineVersion, MachineName};
 
 use super::facts::HostNetwork;
@@ -19,6 +19,19 @@ fn has_other_associations(release: &str) -> bool {
 /// Returns whether engines of these versions exchange encrypted traffic.
 pub(crate) fn are_compatible(one: EngineVersion, other: EngineVersion) -> bool {
     has_other_associations(&one.to_string()) == has_other_associations(&other.to_string())
+}
+
+/// Returns whether several machines are selected, and one of them has a public address for the traffic of its node.
+pub fn crosses_internet(
+    record: &ClusterRecord,
+    is_selected: impl Fn(&MachineRecord) -> bool,
+) -> bool {
+    let selected = record.machines.iter().filter(|one| is_selected(one));
+    let addresses = Vec::from_iter(selected.filter_map(|one| record.address(one)));
+    // Providers and Tailscale use 100.64.0.0/10 for private networks (RFC 6598).
+    let is_public =
+        |one: &Ipv4Addr| !(one.is_private() || matches!(one.octets(), [100, 64..128, ..]));
+    addresses.len() > 1 && addresses.iter().any(is_public)
 }
 
 /// Returns a failed check for each host that lacks its private address.
@@ -103,7 +116,6 @@ pub fn describe_shared_fault(hosts: &BTreeMap<MachineName, HostNetwork>) -> Opti
 
 #[cfg(test)]
 mod tests {
-    use skep_access::MachineRecord;
     use skep_machine::DriverKind;
 
     use super::*;

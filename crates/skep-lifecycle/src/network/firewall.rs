@@ -59,6 +59,8 @@ pub struct FirewallPlan {
     pub skipped: Vec<MachineName>,
     /// `None` if the rules are removed.
     pub exposure: Option<Exposure>,
+    /// Whether a running cluster only gets the firewall because that is the default.
+    pub is_upkeep: bool,
 }
 
 impl FirewallUpdate {
@@ -107,6 +109,9 @@ impl FirewallUpdate {
             settings
                 .open_stacks
                 .retain(|stack| swarm.services.iter().any(|one| one.stack == *stack));
+            let mut undecided = state.list_undecided_ports(&settings);
+            undecided.retain(|stack, _| !settings.open_stacks.contains(stack));
+            settings.undecided_ports = undecided;
             settings.save(cluster.home(), &record.name)?;
         }
         for (name, reason) in &state.silent {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use skep_access::store::network::NetworkSettings;
 use skep_service::{
     api::{PublishedPort, Service, raw_spec},
+    routes::PROXY_STACK,
     stack::{NAMESPACE_LABEL, PUBLIC_LABEL, Project},
 };
 
@@ -110,6 +111,19 @@ impl Publisher {
     /// Returns whether each task gets a port from its own engine.
     pub(super) fn has_task_ports(&self) -> bool {
         self.ports.iter().any(|port| port.published_port == 0 && !port.is_mesh())
+    }
+
+    /// Returns whether it does not say which of its ports are public.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.public.is_empty() && self.stack != PROXY_STACK
+    }
+
+    /// Returns its ports that are only open because they were open before the firewall.
+    pub fn list_undecided_ports(&self, settings: &NetworkSettings) -> ServicePorts {
+        let ports = self.list_ports().into_iter();
+        let undecided =
+            ports.filter(|port| settings.is_undecided(&self.stack, &self.public, port.1));
+        undecided.map(|port| (port, self.service.clone())).collect()
     }
 
     pub(super) fn is_public(&self, port: HostPort, settings: &NetworkSettings) -> bool {

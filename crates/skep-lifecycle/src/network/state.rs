@@ -11,8 +11,10 @@ use ipnet::Ipv4Net;
 use serde::Deserialize as _;
 use serde_json::Value;
 use skep_access::{
-    Cluster, ClusterError, ClusterRecord, MachineRecord, connect::observation::Observation,
-    error::with_causes, store::network::NetworkSettings,
+    Cluster, ClusterError, ClusterRecord, MachineRecord,
+    connect::observation::Observation,
+    error::with_causes,
+    store::network::{NetworkSettings, StackPorts},
 };
 use skep_context::scaled;
 use skep_engine::Engine;
@@ -139,12 +141,22 @@ impl NetworkState {
         self.swarm.as_ref().map_or(&[], |swarm| &swarm.services)
     }
 
-    /// Returns the stacks with a published port that the installed rules close.
-    pub fn list_closed_stacks(&self) -> BTreeSet<String> {
+    /// Returns the ports that strangers reach, although their services do not say whether they are public. The rules of a
+    /// removed cluster outlive its `settings`, and what they close must not become public.
+    pub fn list_undecided_ports(&self, settings: &NetworkSettings) -> StackPorts {
         let rules = self.hosts.values().filter_map(|host| host.rules.as_ref());
-        let closed = BTreeSet::from_iter(rules.flat_map(|rules| rules.closed.iter().copied()));
-        let services = self.services().iter().filter(|one| !one.list_ports().is_disjoint(&closed));
-        services.map(|one| one.stack.clone()).collect()
+        let closed = BTreeSet::from_iter(rules.flat_map(|rules| &rules.closed));
+        let mut stacks = StackPorts::new();
+        for service in self.services().iter().filter(|one| one.is_undecided()) {
+            let is_open = |port: &HostPort| match settings.has_firewall() {
+                true => service.is_public(*port, settings),
+                false => !closed.contains(port),
+            };
+            for port in service.list_ports().into_iter().filter(is_open) {
+                stacks.entry(service.stack.clone()).or_default().insert(port.1);
+            }
+        }
+        stacks
     }
 
     /// Returns the UDP port of the overlay networks.
@@ -236,7 +248,9 @@ impl NetworkState {
         rules.closed.extend(closed.keys());
         let (ssh_port, engine_port) =
             machine.options.login().map_or((22, 2376), |login| (login.ssh_port, login.engine_port));
-        rules.closed.insert(HostPort(Transport::Tcp, engine_port));
+        rules
+            .closed
+            .extend(settings.closes_engine_port().then_some(HostPort(Transport::Tcp, engine_port)));
         let mut other_ports = host.other_ports.clone();
         for container in containers.into_iter().flatten() {
             let Some(name) = container["Labels"]["com.docker.swarm.service.name"].as_str() else {

@@ -42,7 +42,10 @@ pub(super) async fn describe_cluster(
             ..node.into()
         })
     };
-    let network = NetworkSettings::load(cluster.home(), &record.name)?.keys;
+    let settings = NetworkSettings::load(cluster.home(), &record.name)?;
+    let mut network = settings.keys;
+    // The key would close the ports that the default leaves open.
+    network.firewall.take_if(|_| settings.is_implicit);
     Ok(Document {
         name: Some(record.name.clone()),
         driver: Some(record.driver),

@@ -72,7 +72,8 @@ pub(crate) struct Document {
     pub(crate) project: Option<String>,
     /// Whether a deployment that fails returns to the last version that worked. Default: true.
     pub(crate) auto_rollback: Option<bool>,
-    /// Whether deletions of machines, stacks and data need the cluster's name on the command line.
+    /// Whether deletions of machines, stacks and data need the cluster's name on the command line. Default: true for existing
+    /// hosts.
     pub(crate) protect: Option<bool>,
     /// A file with the keys of the hosts, in the format of OpenSSH. No other key is trusted.
     pub(crate) known_hosts: Option<PathBuf>,

@@ -6,7 +6,7 @@ use serde::{
     Serialize,
     de::{DeserializeOwned, IntoDeserializer as _},
 };
-use toml_edit::{Decor, DocumentMut, Item, Key, Table, Value, ser::ValueSerializer};
+use toml_edit::{DocumentMut, Item, Table, Value, ser::ValueSerializer};
 
 use super::FileError;
 
@@ -76,12 +76,6 @@ impl Editor {
             (Some(place), Item::Value(Value::Array(list))) => drop(list.remove(place)),
             (_, table) => drop(table.as_table_like_mut().map(|table| table.remove(key))),
         }
-    }
-
-    /// Adds a key to the top-level table, below an empty line and a comment.
-    pub(crate) fn add_described(&mut self, key: &str, value: impl Into<Item>, comment: &str) {
-        let key = Key::new(key).with_leaf_decor(Decor::new(format!("\n# {comment}\n"), " "));
-        self.toml.insert_formatted(&key, value.into());
     }
 
     fn find(&self, path: &[&str]) -> Option<&Item> {

@@ -9,18 +9,19 @@ use super::FileError;
 /// From the least that IPv4 promises with the headers of an encrypted overlay network, to jumbo frames.
 const MTUS: std::ops::RangeInclusive<u16> = 652..=9216;
 
-/// How existing hosts face the internet and each other. Omitted settings stay unchanged.
+/// How existing hosts face the internet and each other.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 #[schemars(rename = "Network")]
 pub(crate) struct WrittenNetwork {
-    /// Whether only nodes reach the swarm's ports, and the published ports without `x-skep-public`.
+    /// Whether only nodes reach the swarm's ports, and the published ports without `x-skep-public`. Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     firewall: Option<bool>,
-    /// Whether engines accept client certificates at port 2376. Otherwise the docker CLI connects over SSH.
+    /// Whether engines accept client certificates at port 2376. Otherwise the docker CLI connects over SSH. Default: false
+    /// for new hosts.
     #[serde(skip_serializing_if = "Option::is_none")]
     engine_port: Option<bool>,
-    /// Whether overlay networks are encrypted between the hosts.
+    /// Whether overlay networks are encrypted between the hosts. Default: true for a new cluster whose hosts can.
     #[serde(skip_serializing_if = "Option::is_none")]
     encrypt: Option<bool>,
     /// The MTU of the network between the hosts. The engines assume 1500.

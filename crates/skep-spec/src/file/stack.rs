@@ -40,10 +40,10 @@ pub(crate) struct WrittenStack {
     #[serde(default, skip_serializing_if = "is_default")]
     #[schemars(extend("default" = false))]
     pub(crate) registry_auth: bool,
-    /// Whether read-only binds of the project's files are copied to nodes that have no mount of them.
+    /// Whether read-only binds of the project's files are copied to nodes that have no mount of them. Default: unless a
+    /// node has that path.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[schemars(extend("default" = false))]
-    pub(crate) copy_binds: bool,
+    pub(crate) copy_binds: Option<bool>,
 }
 
 /// The program whose reading of Compose files counts.

@@ -329,11 +329,11 @@ pub async fn list_recommendations(
     let mut notes = Vec::from_iter(warnings.map(|one| describe_problem(cluster, one)));
     notes.extend(readings.iter().flat_map(|reading| reading.notes.clone()));
     // The checks need no registry, so an error only omits a note.
-    let open_ports = skep_cluster::state::readings::describe_open_ports(cluster, session.cancel);
-    if let Ok(Some(ports)) = Box::pin(open_ports).await {
+    if skep_cluster::state::readings::has_undecided_engine_port(cluster) {
         notes.push(format!(
-            "unless your provider filters them, everyone can reach {ports}; the manual explains how to close them \
-             (firewall.md#close-a-running-cluster)"
+            "the engines accept client certificates at port 2376; to close it, set `engine-port = false` in [network], and \
+             run `skep up{}`, which restarts the engines one by one",
+            name_option(&cluster.record().name)
         ));
     }
     if asks_registry

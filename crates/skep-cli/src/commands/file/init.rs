@@ -11,7 +11,7 @@ use skep_cluster::{
         Address, ClusterFile, Editor, File, NAME, STARTER, add_project_keys, describe_hosts,
         find_other_origin, inspect_directory, name_environment,
     },
-    hosts::{list_encryption_obstacles, list_unpinned_keys, replace_keys},
+    hosts::{list_unpinned_keys, replace_keys},
 };
 use skep_model::ClusterName;
 
@@ -75,32 +75,9 @@ pub(super) async fn create_for_hosts(
         Failure::partly(failure, 1)
             .with_fix(format!("once all hosts respond, run `skep file pin {option}`"))
     })?;
-    Box::pin(enable_encryption(context, &path, name)).await?;
     context.say(&format!(
         "Preview its changes with `skep plan {option}`, apply them with `skep up {option}`."
     ));
-    Ok(())
-}
-
-/// Turns the comment with `encrypt` in a new file into a key, or says why its hosts cannot have it.
-async fn enable_encryption(
-    context: &Context,
-    path: &Path,
-    name: &ClusterName,
-) -> Result<(), Failure> {
-    let file = ClusterFile::read(path)?;
-    let user = context.selection.user();
-    let obstacles =
-        list_encryption_obstacles(&context.home()?, name, &file, user, context.operation()).await?;
-    if obstacles.is_empty() {
-        let text = skep_read::text(path, skep_read::limit::RECORD)?;
-        return Ok(fs::write(path, text.replace("\n# encrypt = ", "\nencrypt = "))?);
-    }
-    let text = format!(
-        "the file does not encrypt the traffic between the hosts:\n  {}",
-        obstacles.join("\n  ")
-    );
-    context.events.warn("", text);
     Ok(())
 }
 

@@ -8,9 +8,9 @@ use skep_access::{
 use skep_deploy::overlay::list_overlays;
 use skep_engine::Engine;
 use skep_lifecycle::network::{
-    encryption::{describe_shared_fault, list_obstacles},
+    encryption::{crosses_internet, describe_shared_fault, list_obstacles},
     facts::Inspection,
-    ports::{Exposure, HostPort, describe_ports},
+    ports::{Exposure, ServicePorts, describe_ports},
     state::{NetworkState, SwarmNetwork, Upcoming},
 };
 use skep_model::{Reading, ReadingKind as Kind};
@@ -66,6 +66,7 @@ pub(super) fn judge_network(
     let mut all = judge_hosts(cluster, &state, settings.encrypts());
     let changed = list_changed(&all);
     let Some(networks) = networks else { return all };
+    all.extend(judge_exposure(cluster, &settings, &state));
     if settings.has_firewall() {
         let outdated = state.list_outdated(record, &settings, &Upcoming::default());
         let public = Exposure::new(state.services(), &[], &settings).public;
@@ -102,26 +103,44 @@ pub(super) fn judge_network(
     all
 }
 
-/// Returns the ports that skep leaves open on existing hosts whose files have not decided about the firewall.
-///
-/// # Errors
-/// As [`Cluster::manager`], and the errors of that manager.
-pub async fn describe_open_ports(
+/// Returns a problem for what strangers reach, unless a file says so.
+fn judge_exposure(
     cluster: &Cluster,
-    cancel: &CancellationToken,
-) -> Result<Option<String>, ClusterError> {
+    settings: &NetworkSettings,
+    state: &NetworkState,
+) -> Vec<Reading> {
     let record = cluster.record();
-    let settings = NetworkSettings::load(cluster.home(), &record.name)?;
-    if !record.driver.is_public() || settings.keys.firewall.is_some() {
-        return Ok(None);
+    let judge = |kind, text: String, fix: &'static str| {
+        let mut reading = Reading::new(kind, "", Some(1), text, true);
+        reading.advice = Some(fix.into());
+        reading
+    };
+    let mut all = Vec::new();
+    if settings.keys.firewall.is_none() {
+        let text = "everyone reaches the swarm's ports and all published ports".into();
+        all.push(Reading::new(Kind::Firewall, "", Some(1), text, true));
     }
-    let swarm = SwarmNetwork::observe(&cluster.manager(cancel).await?.0, cancel).await?;
-    let mut ports = Exposure::new(&swarm.services, &[], &settings).closed;
-    ports.extend(HostPort::list_of_swarm(swarm.data_port).map(|port| (port, "the swarm".into())));
-    for machine in record.machines.iter().filter(|machine| cluster.has_engine_port(machine)) {
-        ports.extend(
-            HostPort::new("tcp", cluster.reach(machine)?.engine).zip(Some("the engines".into())),
-        );
+    let services = state.services().iter();
+    let undecided =
+        ServicePorts::from_iter(services.flat_map(|one| one.list_undecided_ports(settings)));
+    if !undecided.is_empty() {
+        let text = format!("everyone reaches {}", describe_ports(&undecided));
+        let fix = "give the service `x-skep-public: true` to keep its ports open, or `x-skep-public: false` to close them";
+        all.push(judge(Kind::Firewall, text, fix));
     }
-    Ok(Some(describe_ports(&ports)))
+    if settings.keys.encrypt.is_none() && crosses_internet(record, |one| one.node.is_some()) {
+        let text = "the traffic between the hosts crosses the internet in clear text".into();
+        let fix = "set `encrypt` in [network]: true (encryption.md#encrypt-a-running-cluster), or false to accept that";
+        all.push(judge(Kind::Encryption, text, fix));
+    }
+    all
+}
+
+/// Returns whether strangers reach the TLS port of an engine, although no file has asked for that port.
+pub fn has_undecided_engine_port(cluster: &Cluster) -> bool {
+    let record = cluster.record();
+    let settings = NetworkSettings::load(cluster.home(), &record.name);
+    record.driver.is_public()
+        && settings.is_ok_and(|one| one.keys.engine_port.is_none())
+        && record.machines.iter().any(|one| one.role.is_some() && cluster.has_engine_port(one))
 }

@@ -7,7 +7,7 @@ use crate::{
     stack::{reader::Cursor, yaml::Content},
 };
 
-/// The label of a service with public ports: `true` for all, or their published numbers with commas between them.
+/// The label of a service with public ports: `true` for all, `false` for none, or their published numbers with commas between them.
 pub const PUBLIC_LABEL: &str = "skep.public";
 
 /// Writes the label to a service's specification.
@@ -19,7 +19,7 @@ pub(super) fn add_label(cursor: &Cursor<'_>, ports: &[PublishedPort], spec: &mut
 
 fn parse_public(cursor: &Cursor<'_>, ports: &[PublishedPort]) -> Option<String> {
     if !matches!(cursor.node.content, Content::List(_)) {
-        return cursor.boolean()?.then(|| "true".into());
+        return Some(cursor.boolean()?.to_string());
     }
     let parse_port = |item: Cursor<'_>| {
         let number = item.integer::<u16>()?;
@@ -50,7 +50,7 @@ mod tests {
             Project::load("shop", &files, Path::new("/"), &BTreeMap::new())
         };
         for (value, label) in
-            [("true", Some("true")), ("false", None), ("[25, '81']", Some("25,81"))]
+            [("true", Some("true")), ("false", Some("false")), ("[25, '81']", Some("25,81"))]
         {
             let project = load(&format!("x-skep-public: {value}")).unwrap();
             assert_eq!(project.services[0].spec["Labels"][PUBLIC_LABEL].as_str(), label);
