@@ -22,8 +22,10 @@ mod dumps;
 mod empty_volumes;
 mod health_checks;
 mod images;
+mod leaks;
 mod log_limits;
 mod networks;
+mod openings;
 mod own_stacks;
 mod pins;
 mod previous_versions;
@@ -53,7 +55,7 @@ use skep_context::Context;
 use skep_data::volumes::{Adoption, DataGap, Depth, Inventory};
 use skep_guest::Command;
 use skep_machine::HostEngine;
-use skep_model::{MachineName, Mount};
+use skep_model::{MachineName, Mount, Reason};
 use skep_service::{
     api::{Service, Task},
     routes::{PROXY_STACK, Route},
@@ -71,6 +73,7 @@ pub use self::{
     bind_copies::{BindCopy, is_bind_copy, pass_bind_copies},
     binds::list_host_binds,
     build::ImageBuilds,
+    leaks::record_leaks,
     pins::VolumePin,
     previous_versions::plan_rollback,
     pruning::remove_old_images,
@@ -155,6 +158,10 @@ pub struct DeployOptions {
     /// The secret files of the whole cluster file.
     #[doc(hidden)]
     pub secret_files: Arc<SecretFiles>,
+    /// Those of them that any stack of the file calls public.
+    pub public_files: BTreeSet<PathBuf>,
+    /// Whether the plan has the values of variables and arguments.
+    pub shows_values: bool,
     /// The services that each stack of the cluster file will have. A stack that is removed has none.
     #[doc(hidden)]
     pub file_stacks: Arc<BTreeMap<String, Vec<Service>>>,
@@ -207,6 +214,8 @@ pub struct Preparations {
     pub confirmations: BTreeMap<String, String>,
     /// Whether the stack has or had copies of bound files, of which the nodes may keep old ones.
     pub(crate) has_copies: bool,
+    /// What the running services leak to existing hosts. Any change of them is refused.
+    pub leaks: Vec<Reason>,
     /// Further lines of the plan.
     pub(crate) notes: Vec<String>,
     /// The services whose tasks are replaced anyway, so that another plan can give them names for their data, pins and
@@ -294,11 +303,15 @@ impl Deployment {
         let mut workflow = self.workflow.clone();
         workflow.builds.retain(|name, _| names.contains(name));
         workflow.dependencies.clear();
+        // A restore must not stop halfway for what the backup's cluster has run all along.
+        workflow.leaks.clear();
+        workflow.secret_files.clear();
         let options = DeployOptions {
             prunes: false,
             detaches: true,
             is_draft: true,
             proxy: None,
+            secret_files: Arc::default(),
             ..self.options.clone()
         };
         Self { resolve: self.resolve, options, ..Self::new(project, workflow) }
@@ -349,7 +362,9 @@ impl Deployment {
 
     /// Returns a client for the swarm of `access`, with the options of this deployment.
     pub fn connect(&self, access: &SwarmAccess) -> Stacks {
-        let stacks = Stacks::new(&access.manager).with_pruning(self.options.prunes);
+        let stacks = Stacks::new(&access.manager)
+            .with_pruning(self.options.prunes)
+            .with_shown_values(self.options.shows_values);
         let engines = access.reached.iter().map(|node| (node.id.clone(), node.engine.clone()));
         let stacks = stacks.with_node_engines(engines.collect());
         let credentials = self.options.credentials.iter();
@@ -496,6 +511,7 @@ impl Deployment {
                 return Ok((plan, needs));
             }
         }
+        needs.leaks = Box::pin(self.review_leaks(&plan, access, cancel)).await?;
         Box::pin(self.respect_revisions(&mut plan, access, cancel)).await?;
         Box::pin(self.plan_credentials(&mut plan, current, cancel)).await?;
         let desired = pins::list_desired(&project, Some(current));
@@ -506,6 +522,13 @@ impl Deployment {
         warnings.extend(self.plan_down_nodes(&desired, current, &mut needs));
         Box::pin(self.plan_handovers(&mut plan, &desired, current, &mut needs, context)).await?;
         Box::pin(self.adopt_pruned(&plan, current, &mut needs, cancel)).await?;
+        if self.restoration.as_ref().is_some_and(|one| !one.is_automatic) {
+            needs.confirmations.extend(openings::list_openings(
+                &current.services,
+                &desired,
+                access.cluster.as_ref(),
+            )?);
+        }
         let changed = data::list_changed(&plan).collect();
         warnings.extend(
             Box::pin(self.review_data(&changed, &desired, current, &mut needs, cancel)).await?,
@@ -541,6 +564,9 @@ impl Deployment {
         host: &HostEngine,
         context: Context<'_>,
     ) -> Result<Preparations, ClusterError> {
+        if record.driver.is_public() {
+            self.refuse_leaks(context.cancel).await?;
+        }
         let of_binds =
             self.resolve_binds(&mut self.project.clone(), record, None, context.cancel).await?;
         Ok(Preparations {

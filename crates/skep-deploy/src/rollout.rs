@@ -42,7 +42,8 @@ use crate::{
     alerts::ALERTS_STACK,
     backups::BACKUP_STACK,
     deployment::{
-        Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, remove_expired_images,
+        Deployment, ImageBuilds, Preparations, VolumePin, prune_nodes, record_leaks,
+        remove_expired_images,
     },
     earlier_releases::exclude_earlier_releases,
     images::{ImageSource, ImageTransfer},
@@ -221,6 +222,7 @@ impl Rollout {
             record_rollback(cluster, &self.plan)?;
         } else {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
+            record_leaks(cluster, &self.plan.stack, &self.needs.leaks)?;
         }
         record_services(cluster, &self.deployment.project)?;
         skep_access::team::publish_state(cluster.home(), &cluster.record().name).await

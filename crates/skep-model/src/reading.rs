@@ -67,6 +67,8 @@ pub enum ReadingKind {
     CrashLoops,
     /// The messages that wait for the receiver of the alerts.
     Alerts,
+    /// Secrets in images or in git, and values for development, that running stacks have.
+    Leaks,
 }
 
 impl ReadingKind {
@@ -110,6 +112,7 @@ impl ReadingKind {
             Self::LostPin => "lost-pin",
             Self::CrashLoops => "crash-loops",
             Self::Alerts => "alerts",
+            Self::Leaks => "leaks",
         }
     }
 }

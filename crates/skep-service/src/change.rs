@@ -18,6 +18,16 @@ pub(crate) const QUICK_LABEL: &str = "skep.quick-update";
 /// Labels that are no difference. Services that an earlier release has deployed can have the second one.
 const IGNORED_LABELS: [&str; 2] = [PREVIOUS_IMAGE_LABEL, "skep.https.monitored"];
 
+/// The fields of a container with variables or arguments.
+const VALUE_FIELDS: [&str; 6] = [
+    "Env",
+    "Command",
+    "Args",
+    "Healthcheck.Test",
+    "Labels.skep.backup.dump",
+    "Labels.skep.backup.restore",
+];
+
 /// The lists of a container's files, each with the key of an object's name, and the object's kind.
 const FILES: [(&str, &str, &str); 2] =
     [("Secrets", "SecretName", "secret"), ("Configs", "ConfigName", "config")];
@@ -58,6 +68,12 @@ impl Change {
             pairs.into_iter().filter(|(old, new)| old != new).map(entry).collect();
         // Only the order differs.
         if entries.is_empty() { vec![self.clone()] } else { entries }
+    }
+
+    /// Conceals variables and arguments, because no rule can tell which of them are secret.
+    pub(crate) fn without_values(self) -> Self {
+        let field = self.field.strip_prefix("TaskTemplate.ContainerSpec.").unwrap_or_default();
+        if VALUE_FIELDS.contains(&field) { self.conceal() } else { self }
     }
 
     fn conceal(self) -> Self {

@@ -23,8 +23,8 @@ impl Rollback {
         match &service["PreviousSpec"] {
             Value::Null => Rollback::Nothing,
             previous => {
-                let changes = diff_specs(&service["Spec"], previous);
-                let entries = changes.iter().flat_map(Change::entries);
+                let changes = diff_specs(&service["Spec"], previous).into_iter();
+                let entries = changes.flat_map(|change| change.without_values().entries());
                 Rollback::Changes(entries.map(|entry| entry.masked()).collect())
             }
         }

@@ -25,7 +25,7 @@ pub const PROXY_SERVICE: &str = skep_node::PROXY_SERVICE;
 #[doc(hidden)]
 pub const PROXY_PORTS: [u16; 2] = [80, 443];
 
-pub(crate) const RULES_LABEL: &str = "skep.https.rules";
+pub const RULES_LABEL: &str = "skep.https.rules";
 
 const REUSE_LABEL: &str = "skep.https.reuse-connections";
 

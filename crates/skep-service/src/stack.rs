@@ -23,6 +23,7 @@ mod hints;
 mod input;
 mod interpolate;
 mod last_wins;
+mod leaks;
 mod loader;
 mod merge;
 mod mounts;
@@ -63,6 +64,7 @@ pub use apply::Deployed;
 pub use config::{Variables, config, config_with, config_with_options};
 pub use dotenv::collect_variables;
 pub use fault::{Fault, Obstacle, Place, StackError};
+pub use leaks::PUBLIC_FILES_KEY;
 pub use loader::ComposeFile;
 pub use objects::{Data, Network, Object, Volume};
 pub use options::{LoadOptions, Rules, Unsupported};
@@ -99,6 +101,8 @@ pub struct Stacks {
     registries: BTreeMap<String, Services>,
     /// Whether obsolete services may be removed before others are created.
     prunes: bool,
+    /// Whether plans have the values of variables and arguments.
+    shows_values: bool,
     /// By service.
     local_images: BTreeMap<String, LocalImage>,
 }
@@ -110,6 +114,7 @@ impl Stacks {
             services: Services::new(engine),
             registries: BTreeMap::new(),
             prunes: false,
+            shows_values: false,
             local_images: BTreeMap::new(),
         }
     }
@@ -120,6 +125,12 @@ impl Stacks {
     #[must_use]
     pub fn with_pruning(self, prunes: bool) -> Self {
         Self { prunes, ..self }
+    }
+
+    /// Sets whether plans have the values of variables and arguments. Values from encrypted files stay concealed.
+    #[must_use]
+    pub fn with_shown_values(self, shows_values: bool) -> Self {
+        Self { shows_values, ..self }
     }
 
     /// Sets what the caller knows about the images of services, by their names.

@@ -280,7 +280,7 @@ impl ClusterFile {
             resolve_mounts(self.directory(), node.mounts.iter_mut().flatten())?;
         }
         if is_public {
-            self.check_build_secrets(&mut deployments, &nodes, environment, context.events)?;
+            self.share_secret_files(&mut deployments, &nodes, environment);
         }
         let user_ssh = self.resolve_hosts(&mut nodes, environment.home_directory, context).await?;
         checkout.source.machines = nodes.iter().map(|node| node.name.clone()).collect();
@@ -348,10 +348,7 @@ impl ClusterFile {
         let mut deployments = Vec::new();
         for (name, stack) in &self.document.stack {
             let mut input = self.read_input(stack, user.variables)?;
-            let options = &mut input.options;
-            options.has_private_nodes &= !is_public;
-            options.warns_of_default_env =
-                is_public && !stack.env_file.iter().any(|path| path.ends_with(".env"));
+            input.options.has_private_nodes &= !is_public;
             let (project, mut workflow) = access.load_stack(name, &input, context).await?;
             if self.pulls {
                 workflow.always_pulled =

@@ -16,6 +16,7 @@
 //! | [`isolation`] | the swarm is a restored copy whose containers must not reach the world; it stays | `network::isolation` |
 //! | [`issuer`] | the store whose CA a host's engine trusts; it stays | `machines::adopt` |
 //! | [`last_backup`] | the file and time of the newest backup; it stays | `backup` |
+//! | [`leaks`] | what running stacks leak to existing hosts; it stays | `deployment::leaks` |
 //! | [`origin`] | the cluster file that was last applied; it stays | `spec::file::origin` |
 //! | [`protection`] | deletions need the cluster's name; it stays | `spec::protection` |
 //! | [`recovery`] | the nodes may have left, and the swarm's state is in the attachment or a backup | `recovery::swarm` |
@@ -139,6 +140,18 @@ pub fn certificate_orders(home: &Home) -> Mark<CertificateOrders> {
 /// Returns the mark of a shared cluster whose defaults an earlier release would undo.
 pub fn defaults(home: &Home, cluster: &ClusterName) -> Mark {
     Mark::in_cluster(home, cluster, "defaults.json")
+}
+
+/// What running stacks leak.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Leaks {
+    /// A sentence for each leak of a stack. None has a secret value.
+    pub stacks: BTreeMap<String, Vec<String>>,
+}
+
+/// Returns the mark with the leaks that deployments have found in unchanged stacks.
+pub fn leaks(home: &Home, cluster: &ClusterName) -> Mark<Leaks> {
+    Mark::in_cluster(home, cluster, "leaks.json")
 }
 
 /// The kind of a command for a whole cluster.

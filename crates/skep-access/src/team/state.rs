@@ -25,10 +25,11 @@ use crate::{
 const SCHEMA: u64 = 1;
 
 /// The marks of a cluster that other stores need, besides those of its stacks. None has a key or a token.
-const CLUSTER_FILES: [&str; 9] = [
+const CLUSTER_FILES: [&str; 10] = [
     "defaults.json",
     "isolation.json",
     "last-backup.json",
+    "leaks.json",
     "network.json",
     "protected.json",
     // Only earlier releases have written this one.

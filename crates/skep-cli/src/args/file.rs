@@ -54,6 +54,9 @@ pub struct Plan {
     /// Exit with 4 if there are changes
     #[arg(long)]
     pub detailed_exitcode: bool,
+    /// Show the values of variables and arguments
+    #[arg(long)]
+    pub show_values: bool,
     /// Include the tags that have moved in their registries
     #[arg(long)]
     pub pull: bool,

@@ -134,6 +134,9 @@ pub struct DeployArgs {
     /// Roll the stack back if the deployment fails
     #[arg(long, value_name = "BOOL", default_value_t = true, default_missing_value = "true", num_args = 0..=1, require_equals = true, action = clap::ArgAction::Set)]
     pub auto_rollback: bool,
+    /// Show the values of variables and arguments
+    #[arg(long)]
+    pub show_values: bool,
     /// Send registry credentials to the nodes
     ///
     /// From docker's configuration and its credential helpers.

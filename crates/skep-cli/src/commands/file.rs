@@ -151,6 +151,13 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
             ))
             .await?;
             check_spec(&home, &name, &spec, context.operation()).await?;
+            for deployment in spec
+                .deployments
+                .iter()
+                .filter(|_| spec.driver.is_some_and(skep_machine::DriverKind::is_public))
+            {
+                deployment.refuse_leaks(&context.cancel).await?;
+            }
             context.say(&format!("{} is valid.", found.file.path().display()));
             Ok(())
         }
@@ -169,6 +176,7 @@ pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Res
         for deployment in &mut spec.deployments {
             deployment.options.allows_second_writer = args.allow_second_writer;
             deployment.options.may_extend_backups = true;
+            deployment.options.shows_values = args.show_values;
         }
         Ok(())
     };

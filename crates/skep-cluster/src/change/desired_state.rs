@@ -5,6 +5,7 @@ use std::fmt;
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, rebuild::rebuild, team};
 use skep_context::Context;
 use skep_deploy::{
+    deployment::record_leaks,
     earlier_releases::exclude_earlier_releases,
     ownership::{record_services, record_unchanged_stacks},
     rollout::RolloutObserver,
@@ -261,6 +262,14 @@ impl UpPlan {
         let cluster = Cluster::new(&self.home, record);
         exclude_earlier_releases(&self.home, cluster.record())?;
         let stacks = Vec::from_iter(self.list_unchanged().iter().map(|one| one.stack.clone()));
+        let deployments =
+            self.spec.deployments.iter().filter(|_| cluster.record().driver.is_public());
+        for deployment in
+            Vec::from_iter(deployments.filter(|one| stacks.contains(&one.project.stack)))
+        {
+            let leaks = Box::pin(deployment.list_leaks(context.cancel)).await?;
+            record_leaks(&cluster, &deployment.project.stack, &leaks)?;
+        }
         record_unchanged_stacks(&cluster, checkout, &stacks, context.cancel).await?;
         self.list_unchanged()
             .into_iter()

@@ -37,9 +37,6 @@ pub fn deploy_stack<'a>(
         .with_lock_timeout(deployment.options.timeout.unwrap_or(context.timeout))
         .with_rollouts(on_rollout);
     Change::new(executor, move || async move {
-        if access.cluster.as_ref().is_some_and(|one| one.record().driver.is_public()) {
-            deployment.check_build_secrets(context.events)?;
-        }
         let builds = plan_builds([deployment], host, Some(access), context).await;
         Ok([builds].into_iter().chain(plan_deployment(deployment.clone())).collect())
     })

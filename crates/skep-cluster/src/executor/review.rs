@@ -11,7 +11,7 @@ use skep_deploy::{
 use skep_model::Reason;
 use skep_spec::{ClusterSpec, is_protected};
 
-use super::{Executor, data_review::DataReview, lock, routes::list_rule_warnings};
+use super::{Executor, data_review::DataReview, lock};
 use crate::{
     consent::{Consent, Question},
     operation::{Operation, Phase},
@@ -154,12 +154,11 @@ impl Executor<'_> {
             && self.place.as_ref().is_some_and(|(home, name)| protects || is_protected(home, name))
     }
 
-    /// Warns of what a plan does to data, to rules and to other projects, once for each change. Returns these warnings.
+    /// Warns of what a plan does to data and to other projects, once for each change. Returns these warnings.
     pub(crate) async fn warn(&self, review: &Review) -> Vec<String> {
         let DataReview { warnings, losses, .. } = self.review_data(&review.operations).await;
         let data = [warnings, losses].concat();
-        let warnings =
-            [review.warnings.clone(), data, list_rule_warnings(&review.operations)].concat();
+        let warnings = [review.warnings.clone(), data].concat();
         let events = self.warn_once();
         warnings.iter().for_each(|text| events.warn("", text.as_str()));
         warnings

@@ -13,16 +13,6 @@ use crate::operation::Operation;
 #[must_use]
 pub(crate) struct EndingRoutes(bool);
 
-/// Returns a warning for each service whose rollback by Swarm loses a rule.
-pub(super) fn list_rule_warnings(operations: &[Operation]) -> Vec<String> {
-    let warn = |operation: &Operation| {
-        let Operation::ChangeService(change) = operation else { return None };
-        let [present, earlier] = change.compare_routes()?;
-        present?.warn_of_rollback(&earlier?)
-    };
-    operations.iter().filter_map(warn).collect()
-}
-
 impl Executor<'_> {
     /// Has the proxy try the routes of both versions of services that are rolled back.
     pub(crate) async fn prepare_routes(&self, operations: &[Operation]) -> EndingRoutes {

@@ -332,7 +332,14 @@ pub(crate) async fn plan_builds<'d>(
     context: Context<'_>,
 ) -> Phase {
     let mut phases = Vec::new();
+    let is_public = access
+        .and_then(|one| one.cluster.as_ref())
+        .is_some_and(|one| one.record().driver.is_public());
     for deployment in deployments {
+        // A host may be the builder. The plan refuses such a stack, unless it needs no build.
+        if is_public && !deployment.list_copied_secrets().is_ok_and(|leaks| leaks.is_empty()) {
+            continue;
+        }
         let builds = deployment.list_builds(host, access, context).await;
         phases.extend(builds.map(|builds| DeployPhase::Build(builds.into())));
     }

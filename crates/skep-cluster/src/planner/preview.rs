@@ -298,6 +298,8 @@ impl Preview {
             }
         }
         self.updates.extend(updated);
+        needs.leaks.retain(|leak| !self.warnings.contains(leak));
+        self.warnings.append(&mut needs.leaks);
         self.risks.extend(needs.list_risks());
         self.losses.extend(needs.losses.clone());
         self.confirmations.extend(needs.confirmations.clone());

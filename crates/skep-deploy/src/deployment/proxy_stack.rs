@@ -11,7 +11,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Current, Deployment, Preparations, defaults::Defaults};
+use super::{Current, Deployment, Preparations, defaults::Defaults, openings::list_bypasses};
 use crate::proxy::{
     Proxy, REUSES_PORTS, VOLUME,
     addresses::check_free_ports,
@@ -161,9 +161,9 @@ impl Deployment {
         let mut others = services::list_other_routes(&current.services, &replaced);
         others.extend(of_file.filter(|route| !routes.contains(route)).cloned());
         warnings.extend(services::check_rules(&routes, &others));
-        for present in own.iter().filter(|_| self.restoration.is_some()) {
-            let restored = routes.iter().find(|one| one.find_shared_host(present).is_some());
-            warnings.extend(restored.and_then(|one| present.warn_of_rollback(one)));
+        let present = needs.routes.as_deref().unwrap_or_default();
+        if self.restoration.as_ref().is_none_or(|one| !one.is_automatic) {
+            needs.confirmations.extend(list_bypasses(&routes, &others, present));
         }
         Ok(warnings)
     }

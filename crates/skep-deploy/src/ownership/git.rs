@@ -1,6 +1,6 @@
 //! What git knows of a checkout. Without git, or without an answer in time, the checkout is in no repository.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use skep_context::scaled;
@@ -48,16 +48,28 @@ pub(super) enum Position {
     Unknown,
 }
 
+/// Returns the output of git in a directory, if it succeeds.
+async fn run_git(directory: &Path, args: &[&str], cancel: &CancellationToken) -> Option<String> {
+    let git = Program::new("git").directory(directory).deadline(scaled(GIT_TIMEOUT));
+    // In a hook, these name the repository that runs it.
+    let inherited = ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"];
+    let git = inherited.into_iter().fold(git, Program::env_remove);
+    // Nothing is written or fetched.
+    let git = git.env("GIT_OPTIONAL_LOCKS", "0").args(["-c", "protocol.allow=never"]);
+    Some(git.args(args).run(cancel).await.ok()?.text())
+}
+
+/// Returns whether a repository has a file in its index.
+pub(crate) async fn is_tracked(path: &Path, cancel: &CancellationToken) -> bool {
+    let Some((directory, name)) = path.parent().zip(path.file_name()) else { return false };
+    let args =
+        ["--literal-pathspecs", "ls-files", "--error-unmatch", "--", &name.to_string_lossy()];
+    run_git(directory, &args, cancel).await.is_some()
+}
+
 impl Checkout {
-    /// Returns the output of git in the file's directory, if it succeeds.
     async fn run_git(&self, args: &[&str], cancel: &CancellationToken) -> Option<String> {
-        let git = Program::new("git").directory(self.path.parent()?).deadline(scaled(GIT_TIMEOUT));
-        // In a hook, these name the repository that runs it.
-        let inherited = ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"];
-        let git = inherited.into_iter().fold(git, Program::env_remove);
-        // Nothing is written or fetched.
-        let git = git.env("GIT_OPTIONAL_LOCKS", "0").args(["-c", "protocol.allow=never"]);
-        Some(git.args(args).run(cancel).await.ok()?.text())
+        run_git(self.path.parent()?, args, cancel).await
     }
 
     pub(super) async fn read_repository(&self, cancel: &CancellationToken) -> Option<Repository> {

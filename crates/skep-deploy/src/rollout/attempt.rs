@@ -9,6 +9,7 @@ use skep_context::Context;
 use skep_service::{
     Kind,
     api::Service,
+    routes::{RULES_LABEL, Route},
     stack::{Action, Step},
 };
 use tokio_util::sync::CancellationToken;
@@ -271,6 +272,18 @@ impl Rollout {
             );
             context.events.warn("", text);
             good.release.services.insert(name.clone(), running.services[&name].clone());
+        }
+        for (name, spec) in &mut good.release.services {
+            let present =
+                running.services.get(name).and_then(Route::of_spec).filter(Route::has_password);
+            let Some((present, earlier)) = present.zip(Route::of_spec(spec)) else { continue };
+            // No user may be there to confirm the loss of a password.
+            if present.describe_lost_rules(&earlier).is_some() {
+                context
+                    .events
+                    .warn("", format!("{name} keeps its new rules, because they have a password"));
+                spec["Labels"][RULES_LABEL] = present.rules.into();
+            }
         }
         let mut deployment = Deployment::of_revision(stack, good, &running);
         if let Some(restoration) = &mut deployment.restoration {

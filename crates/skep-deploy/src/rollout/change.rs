@@ -82,7 +82,7 @@ impl StackChange {
     }
 
     /// Returns whether it only gives a service the pins and labels that this release derives from its mounts.
-    pub(super) fn only_protects_data(&self) -> bool {
+    pub(crate) fn only_protects_data(&self) -> bool {
         let is_derived = |change: &Change| match change.field.strip_prefix("Labels.") {
             Some(UNPINNED_LABEL) => change.new.is_some(),
             Some(PUBLIC_LABEL) => change.old.is_none() && change.new == Some("false".into()),

@@ -108,6 +108,11 @@ fn format_list<'d>(directives: impl IntoIterator<Item = &'d &'d str>) -> String 
 }
 
 impl Route {
+    /// Returns whether its rules ask visitors for a password.
+    pub fn has_password(&self) -> bool {
+        list_directives(&self.rules).iter().any(|one| ["basic_auth", "basicauth"].contains(one))
+    }
+
     /// Returns a warning if `other` serves another path of one of its host names without some of its rules.
     #[doc(hidden)]
     pub fn warn_of_other_path(&self, other: &Self) -> Option<String> {
@@ -124,9 +129,9 @@ impl Route {
         ))
     }
 
-    /// Returns a warning if a rollback to the `earlier` version of the route removes or changes some of its rules.
+    /// Returns a sentence if a rollback to the `earlier` version of the route removes or changes some of its rules.
     #[doc(hidden)]
-    pub fn warn_of_rollback(&self, earlier: &Self) -> Option<String> {
+    pub fn describe_lost_rules(&self, earlier: &Self) -> Option<String> {
         let kept = BTreeSet::from_iter(earlier.rules.lines().map(split_words));
         let mut lines = self.rules.lines().map(split_words);
         lines.find(|words| !words.is_empty() && !kept.contains(words))?;
@@ -200,7 +205,7 @@ mod tests {
     #[test]
     fn a_rollback_that_loses_a_line_gets_a_warning() {
         let present = create_route("web", "/", PASSWORD);
-        let warn = |rules: &str| present.warn_of_rollback(&create_route("web", "/", rules));
+        let warn = |rules: &str| present.describe_lost_rules(&create_route("web", "/", rules));
         assert_eq!(
             warn("").unwrap(),
             "the rollback removes these rules of https://a: `basic_auth`"

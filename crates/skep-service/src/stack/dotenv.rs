@@ -71,6 +71,7 @@ pub(super) fn read_variables(
                 outer.secrets.values.add_variable(name, value);
             }
             if !missing.is_empty() {
+                outer.secrets.incomplete_lines.borrow_mut().insert(place.clone());
                 warnings.push(format!(
                     "{place}: {name} refers to a variable that is not set; single quotes keep a `$`"
                 ));
@@ -91,9 +92,11 @@ pub(super) fn parse_values(
     let mut known = outer.values.clone();
     let mut values = Vec::new();
     for assignment in parse_assignments(text, start)? {
-        if let Some(value) =
-            assignment.evaluate(&outer.with_values(&known), &mut BTreeSet::new())?
-        {
+        let mut missing = BTreeSet::new();
+        if let Some(value) = assignment.evaluate(&outer.with_values(&known), &mut missing)? {
+            if !missing.is_empty() {
+                outer.secrets.incomplete_lines.borrow_mut().insert(assignment.place.clone());
+            }
             if !outer.values.contains_key(&assignment.name) {
                 known.insert(assignment.name.clone(), value.clone());
             }
@@ -114,7 +117,8 @@ pub(super) fn suggest_default_file(directory: &Path, unset: &Unset) -> Option<St
         .collect();
     let (name, _) = unset.iter().find(|(name, _)| names.contains(name))?;
     Some(format!(
-        "{} sets {name}: to read this file, name it with the option `env-file`",
+        "{} sets {name}, but is not read: for development, name it with the option `env-file`; give production a file \
+         of its own, such as .env.prod",
         path.display()
     ))
 }

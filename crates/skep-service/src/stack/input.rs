@@ -10,7 +10,7 @@ use std::{
 use super::{
     compose_rules::name_project,
     config::{Variables, merge_to_text},
-    dotenv::collect_with_secrets,
+    dotenv::{DEFAULT_NAME, collect_with_secrets},
     fault::{Fault, StackError},
     loader::{ComposeFile, Loader},
     normalize::{LoadContext, scalar_text},
@@ -48,13 +48,14 @@ impl StackInput {
     ) -> Result<(Project, Workflow), StackError> {
         let Self { files, directory, environment, env_files, profiles, options } = self;
         let variables = collect_with_secrets(environment, env_files, profiles, secrets, warnings)?;
+        let names_default_env = env_files.iter().any(|path| path.ends_with(DEFAULT_NAME));
         let mut reader = WorkflowReader::default();
         let project = Project::read(
             stack,
             files,
             directory,
             &variables,
-            *options,
+            LoadOptions { names_default_env, ..*options },
             secrets,
             Some(&mut reader),
         )?;

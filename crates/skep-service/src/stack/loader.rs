@@ -10,7 +10,7 @@ use std::{
     rc::Rc,
 };
 
-use skep_model::Advice;
+use skep_model::{Advice, Reason};
 use skep_read::limit;
 
 pub(super) use self::paths::{is_url, named_service};
@@ -20,6 +20,7 @@ use super::{
     fault::{Fault, StackError},
     hints::add_hint,
     interpolate::{Unset, describe_unset, interpolate_node},
+    leaks::{PUBLIC_FILES_KEY, list_leaks},
     merge::{MergeRules, merge_nodes},
     normalize::{self, LoadContext},
     options::{Rules, Unsupported},
@@ -53,6 +54,8 @@ pub struct ComposeFile {
 #[derive(Debug, Default)]
 pub(super) struct Loader {
     pub(super) warnings: Vec<String>,
+    pub(super) leaks: Vec<Reason>,
+    pub(super) public_files: BTreeSet<PathBuf>,
     /// Keys that the Compose specification does not have.
     unknown_keys: Vec<Fault>,
     /// The errors of each service, which only count if its profile is active.
@@ -96,11 +99,11 @@ impl Loader {
             }
             self.unknown_keys = find_unknown_keys(whole);
             oversights::note_extensions(whole, context.faults);
-            oversights::note_default_env(whole, context.faults);
             if context.options.rules == Rules::Compose {
                 compose_rules::convert_project(whole, context);
             }
             leave_out(whole, context);
+            self.leaks = list_leaks(whole, &self.unset, context.secrets);
             if context.keeps_variables {
                 all.restore_in(whole);
             }
@@ -226,6 +229,10 @@ impl Loader {
             }
             // Only the key `models` of a service has an effect, which is reported there.
             "models" => {}
+            PUBLIC_FILES_KEY => {
+                let paths = context.cursor(value, key).texts().unwrap_or_default();
+                self.public_files.extend(paths.iter().map(|path| context.absolute(path).into()));
+            }
             key if key.starts_with("x-") => {}
             key => {
                 let fault = Fault::at(place, format!("unknown section `{key}`")).of(key);

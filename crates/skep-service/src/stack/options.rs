@@ -33,8 +33,8 @@ pub struct LoadOptions {
     pub rules: Rules,
     /// Whether only this host reaches the nodes. With [`Rules::Compose`], they then publish the ports of 127.0.0.1.
     pub has_private_nodes: bool,
-    /// Whether a service whose `env_file` gives it variables from a file called `.env` causes a warning.
-    pub warns_of_default_env: bool,
+    /// Whether the user has named a file called `.env` among the stack's env files.
+    pub(super) names_default_env: bool,
     /// Whether keys cause no warning if a service works the same without them, such as `expose` and `version`.
     pub omits_harmless_notes: bool,
 }

@@ -1,7 +1,7 @@
 //! Warnings about valid Compose files that probably do not mean what their author thinks.
 
 use super::{
-    fault::{Fault, Place},
+    fault::Fault,
     reader::Faults,
     secret_sources::COMMAND_KEY,
     yaml::{Content, Entry, Node},
@@ -14,13 +14,7 @@ const PUBLIC: &str = "x-skep-public";
 const SCHEDULE: &str = "x-skep-schedule";
 const SCRATCH: &str = "x-skep-scratch";
 
-/// The env file that projects keep for development.
-pub(super) const DEFAULT_ENV_FILE: &str = ".env";
-
-/// The number of variables that a warning names.
-const NAMED_VARIABLES: usize = 3;
-
-fn list_entries(node: Option<&Node>) -> &[Entry] {
+pub(super) fn list_entries(node: Option<&Node>) -> &[Entry] {
     match node.map(|node| &node.content) {
         Some(Content::Map(entries)) => entries,
         _ => &[],
@@ -91,31 +85,5 @@ fn note_extensions_below(node: &Node, path: &str, is_service: bool, faults: &Fau
         } else if !entry.key.starts_with("x-") {
             note_extensions_below(&entry.value, &path, false, faults);
         }
-    }
-}
-
-/// Returns the place that marks a value from [`DEFAULT_ENV_FILE`], so that it is recognized after all merges.
-pub(super) fn place_in_default_env() -> Place {
-    Place { file: DEFAULT_ENV_FILE.into(), line: 1 }
-}
-
-/// Warns of the services that keep variables with that mark. Their values may be secret.
-pub(super) fn note_default_env(whole: &Node, faults: &Faults) {
-    let mark = place_in_default_env();
-    for service in list_entries(whole.get("services")) {
-        let variables = list_entries(service.value.get("environment")).iter();
-        let kept = Vec::from_iter(variables.filter(|one| one.value.place == mark));
-        let Some(first) = kept.first() else { continue };
-        let mut names = Vec::from_iter(kept.iter().take(NAMED_VARIABLES).map(|one| &*one.key));
-        names.extend((kept.len() > NAMED_VARIABLES).then_some("…"));
-        let problem = format!(
-            "the hosts get {} from {DEFAULT_ENV_FILE}, which is usually for development; replace it with \
-             `env_file: !override [FILE]` in a later Compose file, or confirm it by adding it to `env-file` in the \
-             cluster file",
-            names.join(", ")
-        );
-        faults.note(
-            Fault::at(&first.place, problem).of(format!("services.{}.env_file", service.key)),
-        );
     }
 }

@@ -251,7 +251,11 @@ impl Stacks {
                 .iter()
                 .for_each(|(name, step)| versions::use_version(&mut spec, name, step));
             match service_step(stack, wanted, spec, &found) {
-                Ok(step) => {
+                Ok(mut step) => {
+                    if let (Action::Update(changes), false) = (&mut step.action, self.shows_values)
+                    {
+                        *changes = changes.drain(..).map(Change::without_values).collect();
+                    }
                     let port_holders = ports::list_holders(stack, wanted, &found);
                     steps.push(Step { port_holders, ..step });
                 }

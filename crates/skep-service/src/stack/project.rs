@@ -106,7 +106,7 @@ impl Project {
         environment: &BTreeMap<String, String>,
         options: LoadOptions,
         secrets: &SecretSources,
-        reader: Option<&mut WorkflowReader>,
+        mut reader: Option<&mut WorkflowReader>,
     ) -> Result<Self, StackError> {
         check_name(stack)?;
         let faults = Faults::default();
@@ -114,6 +114,10 @@ impl Project {
         let context = LoadContext::new(directory, &environment, &faults, options, secrets);
         let mut loader = Loader::default();
         let whole = loader.merge_files(Some(stack), sources, &context);
+        if let Some(WorkflowReader { workflow }) = &mut reader {
+            workflow.leaks = std::mem::take(&mut loader.leaks);
+            workflow.public_files = std::mem::take(&mut loader.public_files);
+        }
         let project = whole.map(|whole| parse_project(stack, &whole, &context, reader));
         let (faults, notes) = faults.into_parts(&secrets.values);
         loader.warnings.extend(notes);

@@ -9,7 +9,10 @@ use std::{
 
 use skep_read::limit;
 
-use super::{fault::DecryptionError, secret_values::SecretValues};
+use super::{
+    fault::{DecryptionError, Place},
+    secret_values::SecretValues,
+};
 
 /// The key of a secret whose content is the output of a command.
 pub(super) const COMMAND_KEY: &str = "x-skep-command";
@@ -24,7 +27,7 @@ pub type CommandOutputs = BTreeMap<Vec<String>, Vec<u8>>;
 /// Why a file must stay out of images. A file with both uses counts as the later kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretKind {
-    /// An env file often has secrets, but an application may also need it in its image.
+    /// A file that often has secrets, and that teams also keep in git.
     EnvFile,
     Secret,
 }
@@ -43,6 +46,8 @@ pub struct SecretSources {
     pub(super) values: SecretValues,
     /// The unencrypted files that were read.
     pub(super) files: RefCell<SecretFiles>,
+    /// The lines of env files that refer to a variable that is not set.
+    pub(super) incomplete_lines: RefCell<BTreeSet<Place>>,
 }
 
 impl fmt::Debug for SecretSources {

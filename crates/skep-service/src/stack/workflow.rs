@@ -51,6 +51,10 @@ pub struct Workflow {
     /// The unencrypted files that were read as secrets or env files.
     #[doc(hidden)]
     pub secret_files: SecretFiles,
+    /// The files that may be in images and in git all the same.
+    pub public_files: BTreeSet<PathBuf>,
+    /// The empty values, and those for development, that must not reach existing hosts.
+    pub leaks: Vec<skep_model::Reason>,
     pub(super) dependency_options: dependencies::DependencyOptions,
 }
 

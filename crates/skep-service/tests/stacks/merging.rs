@@ -154,7 +154,7 @@ fn a_mistake_is_told_in_the_file_it_is_in() {
 }
 
 #[test]
-fn only_variables_that_remain_from_the_default_env_file_get_a_warning() {
+fn only_variables_that_remain_from_the_default_env_file_are_a_leak() {
     use skep_service::stack::{LoadOptions, Rules};
     for (first, later, expected) in [
         (".env", "", Some("DEBUG, TOKEN")),
@@ -173,13 +173,39 @@ fn only_variables_that_remain_from_the_default_env_file_get_a_warning() {
             ];
             let mut options = LoadOptions::default();
             options.rules = rules;
-            assert_eq!(super::load_workflow(&files, options).unwrap().0.warnings, [""; 0]);
-            options.warns_of_default_env = true;
-            let text = super::load_workflow(&files, options).unwrap().0.warnings.concat();
+            let (project, workflow) = super::load_workflow(&files, options).unwrap();
+            assert_eq!(project.warnings, [""; 0]);
+            let text = String::from_iter(workflow.leaks.into_iter().map(|leak| leak.text));
             let names =
                 text.split_once("the hosts get ").and_then(|(_, rest)| rest.split(" from").next());
             assert_eq!(names, expected, "{first}, {later}, {rules:?}");
             assert!(!text.contains("hidden"), "{text}");
         }
+    }
+}
+
+#[test]
+fn only_unset_variables_that_remain_are_a_leak() {
+    for (first, later, expected) in [
+        ("environment: {A: '${X}'}", "", Some("the variable X is not set")),
+        ("environment: ['A=$X']", "environment: {B: b}", Some("the variable X is not set")),
+        ("command: run --key=$X", "", Some("the variable X is not set")),
+        ("env_file: a.env", "", Some("a.env:2 refers to a variable")),
+        ("environment: {A: '${X:-}', B: '$$X', C: }", "", None),
+        ("environment: {A: '${X}'}", "environment: {A: a}", None),
+        ("environment: {A: '${X}'}, profiles: [tools]", "", None),
+    ] {
+        let files = [
+            (
+                "a.yaml",
+                &*format!("services:\n  b: {{image: b}}\n  a:\n    {{image: a,\n    {first}}}"),
+            ),
+            ("b.yaml", &*format!("services: {{a: {{{later}}}}}")),
+            ("a.env", "A=1\nB=pass$word"),
+        ];
+        let leaks = super::load_workflow(&files, Default::default()).unwrap().1.leaks;
+        let texts = Vec::from_iter(leaks.iter().map(|leak| &leak.text));
+        assert_eq!(texts.len(), usize::from(expected.is_some()), "{first}, {later}: {texts:?}");
+        assert!(texts.iter().zip(expected).all(|(text, words)| text.contains(words)), "{texts:?}");
     }
 }

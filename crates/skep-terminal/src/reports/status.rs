@@ -380,6 +380,9 @@ fn describe_fix(
         ReadingKind::Encryption => {
             "see the manual (encryption.md#encrypt-a-running-cluster)".into()
         }
+        ReadingKind::Leaks => {
+            format!("follow the advice of `skep plan{option}`, and run `skep up{option}`")
+        }
         ReadingKind::Scheduler => {
             format!("it needs an active manager, and `skep up{option}` with the jobs' cluster file")
         }

@@ -95,6 +95,7 @@ async fn read_deployment(context: &Context, args: &DeployArgs) -> Result<Deploym
     deployment.resolve = args.resolve_image.into();
     deployment.pins_volumes = args.pin_volumes;
     deployment.options.rolls_back = args.auto_rollback;
+    deployment.options.shows_values = args.show_values;
     deployment.options.prunes = args.prune;
     deployment.options.allows_second_writer = args.allow_second_writer;
     deployment.options.detaches = args.wait.detach;

@@ -1,9 +1,14 @@
 //! Reads the firewall and the encryption of existing hosts.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use skep_access::{
     Cluster, ClusterError,
-    store::network::{ENCRYPTED_OPTION, NetworkSettings},
+    store::{
+        marks,
+        network::{ENCRYPTED_OPTION, NetworkSettings},
+    },
 };
 use skep_deploy::overlay::list_overlays;
 use skep_engine::Engine;
@@ -103,7 +108,7 @@ pub(super) fn judge_network(
     all
 }
 
-/// Returns a problem for what strangers reach, unless a file says so.
+/// Returns a problem for what strangers reach or the stacks leak, unless a file says so.
 fn judge_exposure(
     cluster: &Cluster,
     settings: &NetworkSettings,
@@ -127,6 +132,20 @@ fn judge_exposure(
         let text = format!("everyone reaches {}", describe_ports(&undecided));
         let fix = "give the service `x-skep-public: true` to keep its ports open, or `x-skep-public: false` to close them";
         all.push(judge(Kind::Firewall, text, fix));
+    }
+    // The next deployment reports a damaged mark.
+    let mut leaks =
+        marks::leaks(cluster.home(), &record.name).get().ok().flatten().unwrap_or_default();
+    leaks.stacks.retain(|stack, _| state.services().iter().any(|one| one.stack == *stack));
+    let leaks = Vec::from_iter(BTreeSet::from_iter(leaks.stacks.into_values().flatten()));
+    if !leaks.is_empty() {
+        all.push(Reading::new(
+            Kind::Leaks,
+            "",
+            leaks.len().try_into().ok(),
+            leaks.join("; "),
+            true,
+        ));
     }
     if settings.keys.encrypt.is_none() && crosses_internet(record, |one| one.node.is_some()) {
         let text = "the traffic between the hosts crosses the internet in clear text".into();

@@ -1,60 +1,57 @@
 //! Finds the secrets that a build would copy into its image, where a web server may serve them.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
 use skep_access::ClusterError;
-use skep_model::{Events, Reason};
-use skep_service::stack::{Build, CopiedPath, SecretKind};
+use skep_model::Reason;
+use skep_service::stack::{Build, CopiedPath, PUBLIC_FILES_KEY};
 
 use crate::{
     deployment::Deployment,
     tree::{Patterns, list_ignore_files, resolve_links},
 };
 
-/// The lines that an ignore file lacks, each with the kind of its file.
-type MissingLines = BTreeMap<String, SecretKind>;
-
 impl Deployment {
-    /// Warns of the secret files that the builds would copy.
+    /// Returns the secret files that the builds would copy.
     ///
     /// # Errors
-    /// [`ClusterError::Guarded`] instead, if one of them is not an env file.
-    #[doc(hidden)]
-    pub fn check_build_secrets(&self, events: &Events) -> Result<(), ClusterError> {
-        let mut found = BTreeMap::<PathBuf, (&str, MissingLines)>::new();
-        let files = self.workflow.secret_files.iter().chain(self.options.secret_files.iter());
-        let files = Vec::from_iter(files.map(|(path, kind)| (resolve_links(path), *kind)));
+    /// [`ClusterError::Local`] for an unreadable ignore file.
+    pub fn list_copied_secrets(&self) -> Result<Vec<Reason>, ClusterError> {
+        let mut found = BTreeMap::<PathBuf, (&str, BTreeSet<String>)>::new();
+        let files = self.list_secret_files();
         for (service, build) in &self.workflow.builds {
             for copied in build.list_copied_paths() {
                 let Some(context) = find_context(build, &copied) else { continue };
                 let Some(directory) = context.directory().map(resolve_links) else { continue };
                 let ignored = Patterns::of_build(&context)?;
-                for (path, kind) in &files {
+                for path in files.keys() {
                     let Ok(relative) = path.strip_prefix(&directory) else { continue };
                     if !ignored.matches(relative) && is_copied(relative, &copied) {
                         let entry = found.entry(choose_ignore_file(&context));
-                        let (_, lines) = entry.or_insert((service, MissingLines::new()));
-                        let known = lines.entry(escape_pattern(relative)).or_insert(*kind);
-                        *known = (*known).max(*kind);
+                        entry
+                            .or_insert((service, BTreeSet::new()))
+                            .1
+                            .insert(escape_pattern(relative));
                     }
                 }
             }
         }
-        for (ignore_file, (service, lines)) in found {
-            let names = Vec::from_iter(lines.keys().map(String::as_str)).join(", ");
+        let describe = |(ignore_file, (service, lines)): (PathBuf, (&str, BTreeSet<String>))| {
+            let names = Vec::from_iter(lines.iter().map(String::as_str)).join(", ");
             let text = format!("the build of {service} would copy secrets into its image: {names}");
-            let quoted = Vec::from_iter(lines.keys().map(|line| format!("`{line}`"))).join(", ");
+            let quoted = Vec::from_iter(lines.iter().map(|line| format!("`{line}`"))).join(", ");
             let noun = if lines.len() == 1 { "line" } else { "lines" };
-            let fix = format!("add the {noun} {quoted} at the end of {}", ignore_file.display());
-            if lines.values().any(|kind| *kind == SecretKind::Secret) {
-                return Err(ClusterError::refusal(text, fix));
-            }
-            events.warn("", Reason::new(text, fix.into()));
-        }
-        Ok(())
+            let fix = format!(
+                "add the {noun} {quoted} at the end of {}, and replace the secrets that were deployed; list a file without \
+                 secrets under `{PUBLIC_FILES_KEY}` instead",
+                ignore_file.display()
+            );
+            Reason::new(text, fix.into())
+        };
+        Ok(found.into_iter().map(describe).collect())
     }
 }
 
@@ -94,17 +91,13 @@ fn escape_pattern(relative: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        fs,
-        sync::{Arc, Mutex},
-    };
+    use std::fs;
 
-    use skep_model::Event;
     use skep_service::stack::{ComposeFile, LoadOptions, Project};
 
     use super::*;
 
-    /// Returns the refusal or the warning for a project with a secret and an env file.
+    /// Returns the copied files of a project with a secret and three env files, of which one is public.
     fn check(instruction: &str, ignored: &str, secret: &str) -> String {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("keys")).unwrap();
@@ -113,13 +106,15 @@ mod tests {
             ("Dockerfile", &*dockerfile),
             (".dockerignore", ignored),
             ("a.env", "A=1"),
+            ("public.env", "B=1"),
+            (".env", "C=1"),
             (secret, "a"),
         ];
         for (name, text) in files {
             fs::write(root.path().join(name), text).unwrap();
         }
         let text = format!(
-            "services: {{web: {{build: {{additional_contexts: [more=keys]}}, env_file: a.env}}}}\nsecrets: {{a: {{file: '{secret}'}}}}"
+            "services: {{web: {{build: {{additional_contexts: [more=keys]}}, env_file: [a.env, public.env]}}}}\nx-skep-public-files: [public.env]\nsecrets: {{a: {{file: '{secret}'}}}}"
         );
         let files = [ComposeFile { name: "c.yaml".into(), text }];
         let (project, workflow) = Project::load_with_workflow(
@@ -131,31 +126,22 @@ mod tests {
         )
         .unwrap();
         let deployment = Deployment::new(project, workflow);
-        let warned = Arc::new(Mutex::new(String::new()));
-        let sink = warned.clone();
-        let events = Events::new(move |event| {
-            if let Event::Warning { text, .. } = event {
-                *sink.lock().unwrap() = format!("warning{}", &text[text.find(':').unwrap()..]);
-            }
-        });
-        match deployment.check_build_secrets(&events) {
-            Ok(()) => warned.lock().unwrap().clone(),
-            Err(error) => format!("refusal: {}", error.to_string().split_once(": ").unwrap().1),
-        }
+        let leaks = deployment.list_copied_secrets().unwrap();
+        leaks.iter().map(|leak| leak.text.split_once(": ").unwrap().1).collect()
     }
 
     #[test]
     fn only_files_that_an_instruction_copies_are_named() {
         for (instruction, ignored, expected) in [
-            ("COPY . .", "", "refusal: a.env, keys/db.txt"),
-            ("COPY . .", "keys", "warning: a.env"),
-            ("COPY . .", "*\n!keys/*.txt", "refusal: keys/db.txt"),
+            ("COPY . .", "", ".env, a.env, keys/db.txt"),
+            ("COPY . .", "keys", ".env, a.env"),
+            ("COPY . .", "*\n!keys/*.txt", "keys/db.txt"),
             ("COPY . .", "keys/db.txt\r\n*.env\r\n", ""),
-            ("ADD ./k*/ /", "", "refusal: keys/db.txt"),
+            ("ADD ./k*/ /", "", "keys/db.txt"),
             ("COPY --exclude=*.txt keys /", "", ""),
             ("COPY app *.txt /", "", ""),
             ("COPY --from=other . /", "", ""),
-            ("COPY --from=more . /", "keys", "refusal: db.txt"),
+            ("COPY --from=more . /", "keys", "db.txt"),
             ("COPY . .\nFROM b", "", ""),
         ] {
             assert_eq!(
@@ -169,9 +155,9 @@ mod tests {
     #[test]
     fn the_advised_line_excludes_a_file_of_any_name() {
         for name in ["#1", "!a", "a[1]*.txt", "ключ {a}"] {
-            let refusal = check("COPY . .", "a.env", name);
-            let line = refusal.strip_prefix("refusal: ").unwrap();
-            assert_eq!(check("COPY . .", &format!("a.env\n{line}"), name), "", "{line}");
+            let line = check("COPY . .", "*.env", name);
+            assert!(!line.is_empty());
+            assert_eq!(check("COPY . .", &format!("*.env\n{line}"), name), "", "{line}");
         }
     }
 }

@@ -9,11 +9,12 @@ use skep_read::limit;
 
 use super::{FileProblem, LoadContext, expand_pairs, one_is_a_list};
 use crate::stack::{
+    dotenv::DEFAULT_NAME,
     dotenv::parse_values,
     fault::Place,
     last_wins::LastOfEach,
+    leaks::place_in_default_env,
     options::Rules,
-    oversights::{DEFAULT_ENV_FILE, place_in_default_env},
     reader::{Cursor, no_explanation},
     yaml::{Content, Entry, Node},
 };
@@ -93,8 +94,8 @@ fn read_entries(files: &Cursor<'_>, is_raw: bool, context: &LoadContext<'_>) -> 
     for cursor in items.into_iter().flatten() {
         let Some(file) = parse_name(&cursor, is_raw) else { continue };
         let place = cursor.place();
-        let is_marked = context.options.warns_of_default_env
-            && Path::new(&file.path).ends_with(DEFAULT_ENV_FILE);
+        let is_marked =
+            !context.options.names_default_env && Path::new(&file.path).ends_with(DEFAULT_NAME);
         let secrets = &context.secrets.values;
         let own = Place { file: context.absolute(&file.path).into(), line: 1 };
         let is_encrypted = context.secrets.decrypts(Path::new(&file.path));
