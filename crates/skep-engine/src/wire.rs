@@ -22,6 +22,7 @@ use hyper_util::{
     client::legacy::{Client, Error as ClientError},
     rt::{TokioExecutor, TokioTimer},
 };
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use skep_read::limit;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -342,14 +343,13 @@ impl Wire {
         ask: WireRequest<'_>,
     ) -> io::Result<Request<Body>> {
         let mut path = version.map_or_else(String::new, |version| format!("/v{version}"));
-        path.push_str(ask.path);
+        path.extend(utf8_percent_encode(ask.path, ESCAPED));
         if !ask.query.is_empty() {
             path.push('?');
             path.push_str(
                 &form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.query).finish(),
             );
         }
-        // A name with a space is not valid in a path.
         let wrong = |error| io::Error::new(io::ErrorKind::InvalidInput, error);
         let request = Request::builder().method(ask.method).uri(request_uri(&path).map_err(wrong)?);
         let request = match &ask.body {
@@ -429,6 +429,10 @@ fn log_result(log: &Span, result: Result<hyper::StatusCode, &impl std::error::Er
 }
 
 /// A request's URI. [`Dial`] knows where the engine is, so any host will do.
+/// What is escaped in a path, so that a name stays a name. The names of images have these other characters.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b':').remove(b'@').remove(b'.').remove(b'_').remove(b'-');
+
 fn request_uri(path: &str) -> Result<Uri, hyper::http::Error> {
     Uri::builder().scheme("http").authority("docker").path_and_query(path).build()
 }
@@ -446,11 +450,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_that_is_none_is_an_error() {
+    fn a_name_stays_in_its_path() {
         let wire = Wire::new(Path::new("/run/docker.sock"));
-        let ask = |path| WireRequest::new(Method::GET, path, &[("a", "b c")]);
-        assert!(wire.request(None, ask("/images/a b/json")).is_err());
-        assert!(wire.request(None, ask("/images/a/json")).is_ok());
+        for (path, expected) in [
+            ("/images/a.b/c_d-e:1@f/json", "/images/a.b/c_d-e:1@f/json?a=b+c"),
+            ("/images/app:1?force=1", "/images/app:1%3Fforce%3D1?a=b+c"),
+            ("/volumes/a#b c%41é", "/volumes/a%23b%20c%2541%C3%A9?a=b+c"),
+        ] {
+            let request = wire.request(None, WireRequest::new(Method::GET, path, &[("a", "b c")]));
+            assert_eq!(request.unwrap().uri().path_and_query().unwrap(), expected);
+        }
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Services {
     ) -> Result<Made, ServiceError> {
         let found =
             self.engine.get_json::<Value>(&format!("/services/{service}"), &[], cancel).await;
-        let found = found.unwrap_or_default();
+        let found = found.map_err(ServiceError::of("read the service"))?;
         // Swarm's own rollback would start a run of a scheduled job.
         let of_job = found.get("PreviousSpec").filter(|spec| has_schedule(spec)).cloned();
         if let Some(previous) = crate::rollback::correct_previous_spec(found).or(of_job) {
