@@ -26,8 +26,8 @@ use crate::{
     visible,
 };
 use skep_cluster::{
-    ClusterError, MachineFailure, error::UpgradeError, execute::SwarmConflict,
-    snapshots::SnapshotError,
+    ClusterError, MachineFailure, error::UpgradeError, error::image::ImageError,
+    execute::SwarmConflict, snapshots::SnapshotError,
 };
 use skep_machine::MachineError;
 use skep_model::{Advice, MachineName, Reason};
@@ -247,6 +247,10 @@ impl From<ClusterError> for Failure {
             ClusterError::Conflict(skep_cluster::error::conflict::Conflict::Moved { machine, .. }) => {
                 Failure::of(Exit::Usage, &error).with_fix(crate::advice::advise_taking_over(machine.as_str()))
             }
+            ClusterError::Image(ImageError::Interrupted { node, .. }) => Failure::of(Exit::Failed, &error)
+                .with_fix(format!("check the connection to {node}, and run the command again")),
+            ClusterError::Silent { .. }
+            | ClusterError::Image(ImageError::Stalled { .. } | ImageError::Endless { .. } | ImageError::Download(_) | ImageError::Engine(_)) => Failure::of(Exit::Failed, &error),
             ClusterError::Request { .. }
             | ClusterError::Conflict(_)
             | ClusterError::Option(_)
@@ -258,7 +262,6 @@ impl From<ClusterError> for Failure {
             | ClusterError::NotForwarded { .. }
             | ClusterError::NoNewer { .. }
             | ClusterError::Off { .. }
-            | ClusterError::Silent { .. }
             | ClusterError::Unfinished { .. }
             | ClusterError::LeftAsItIs { .. } => Failure::of(Exit::Usage, &error),
             ClusterError::NoSuchMachine { machine } | ClusterError::NoMachine { machine, .. } => {

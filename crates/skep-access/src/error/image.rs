@@ -51,6 +51,9 @@ pub enum ImageError {
     Stalled { within: Duration },
     #[error("its engine received all data but did not finish within {} s", .within.as_secs())]
     Endless { within: Duration },
+    /// A node has stopped answering during a transfer.
+    #[error("cannot send {image} to {node}")]
+    Interrupted { image: String, node: String, source: Box<dyn std::error::Error + Send + Sync> },
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]

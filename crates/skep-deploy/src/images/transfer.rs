@@ -6,6 +6,7 @@ use futures_util::future::try_join_all;
 use skep_access::{
     ClusterError,
     connect::{answers::Scope, nodes::NodeEngine},
+    error::image::ImageError,
 };
 use skep_context::{Context, scaled};
 use skep_engine::{Engine, EngineError};
@@ -86,6 +87,22 @@ pub async fn prefer_later_builds(
     Ok((sources, warnings))
 }
 
+/// Adds the image and the node to an error that says only that a connection has failed.
+fn name_silent_node(error: ClusterError, image: &str, node: &str) -> ClusterError {
+    let is_silence = match &error {
+        ClusterError::Image(ImageError::Stalled { .. } | ImageError::Endless { .. }) => true,
+        ClusterError::Engine(cause) => cause.api().is_none() && !error.is_cancelled(),
+        _ => false,
+    };
+    match is_silence {
+        true => {
+            ImageError::Interrupted { image: image.into(), node: node.into(), source: error.into() }
+                .into()
+        }
+        false => error,
+    }
+}
+
 /// An image that nodes get, with names.
 #[derive(Debug, Clone)]
 pub struct ImageTransfer {
@@ -128,7 +145,9 @@ impl ImageTransfer {
             nodes.filter(|(_, node)| can_run(&image.architecture, &node.architecture)).collect();
         let lacking: Vec<_> =
             nodes.iter().copied().filter(|(_, node)| node.ids.is_empty()).collect();
-        deliver(&sources[0], &lacking, context).await.into_iter().try_for_each(|sent| sent)?;
+        for ((node, _), sent) in lacking.iter().zip(deliver(&sources[0], &lacking, context).await) {
+            sent.map_err(|error| name_silent_node(error, name, node))?;
+        }
         let each = nodes.iter().map(|(_, node)| async move {
             let known = node.ids.get(&image.id);
             for alias in known.map(|_| name).into_iter().chain(&self.aliases) {
