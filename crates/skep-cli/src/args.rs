@@ -180,6 +180,7 @@ pub enum Format {
 #[derive(Debug, Subcommand)]
 pub enum Command<V: Verbs = Eager> {
     /// Create, change or repair the cluster
+    #[command(alias = "deploy")]
     Up(Up),
     /// Preview the changes `up` would make
     Plan(file::Plan),

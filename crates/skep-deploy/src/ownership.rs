@@ -22,6 +22,7 @@ pub use self::records::{
 };
 pub(crate) use self::records::{name_deployer, record_rollback, record_stack};
 use self::{git::Repository, records::StackRecord};
+use crate::{alerts::ALERTS_STACK, backups::BACKUP_STACK};
 
 /// What a cluster remembers of the file that a stack is from.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -212,10 +213,19 @@ impl Ownership {
             "stack {} belongs to another project, {project}, which {} has deployed",
             taken.name, record.deployer
         );
-        let fix = format!(
-            "rename your stack; if this is the same project, set `project = {}` in its cluster file",
-            toml::Value::from(project)
-        );
+        let fix = match taken.name.as_str() {
+            BACKUP_STACK => {
+                "delete [backup] from this file: the hosts' backups include all projects".into()
+            }
+            ALERTS_STACK => {
+                "delete [alerts] from this file: the hosts' alerts include all projects".into()
+            }
+            _ => format!(
+                "rename your stack; only if this file replaces that project's file, set `project = {}`, which removes the \
+                 stacks that this file lacks",
+                toml::Value::from(project)
+            ),
+        };
         Some(Reason::new(text, skep_model::Advice::from(fix)))
     }
 

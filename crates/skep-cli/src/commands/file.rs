@@ -168,6 +168,9 @@ pub(super) async fn run(context: &Context, command: args::file::File) -> Result<
 pub(super) async fn show_plan(context: &Context, args: &args::file::Plan) -> Result<(), Failure> {
     context.selection.needs_no_engine()?;
     let mut found = context.selection.require_file(args.which.file.as_deref())?;
+    if args.which.file.is_none() {
+        context.selection.check_new_name()?;
+    }
     found.file = unlock_file(context, found.file.with_pulls(args.pull)).await?;
     let (home, name) = found.select_target()?;
     found.warn_of_origin(&home, &name)?;

@@ -75,6 +75,31 @@ impl Selection {
         Some(Reason::new(format!("this directory has {files}"), fix.into()))
     }
 
+    /// Refuses a `--name` that neither a cluster nor a file has, beside the file of another cluster. It is probably mistyped.
+    ///
+    /// # Errors
+    /// [`ClusterError::Request`]; if the store is unusable.
+    pub fn check_new_name(&self) -> Result<(), SelectionError> {
+        let Some(name) = self.typed_name() else { return Ok(()) };
+        let mut files = Vec::from_iter(find_file().filter(|_| cluster_of_file().is_some()));
+        if cluster_of_file().as_ref() == Some(name) || find_file().is_some() && files.is_empty() {
+            return Ok(());
+        }
+        let here = std::env::current_dir().unwrap_or_default();
+        files.extend(list_environments(&here).iter().map(|one| name_environment(one).into()));
+        let Some(first) = files.first() else { return Ok(()) };
+        if self.existing_home().is_some() && self.home()?.has_cluster(name) {
+            return Ok(());
+        }
+        let all = Vec::from_iter(files.iter().map(|path| path.display().to_string())).join(", ");
+        let text = format!("cluster {name} does not exist, and no file here has that name: {all}");
+        let fix = format!(
+            "correct the name; to create {name} from one of these files, add it, as in --file {}",
+            first.display()
+        );
+        Err(ClusterError::Request { reason: Reason::new(text, fix.into()) }.into())
+    }
+
     /// Whether the nearest file describes a cluster.
     pub fn has_file_of(&self, cluster: &Cluster) -> bool {
         let found = self.find_file(None).ok().flatten();
