@@ -183,6 +183,7 @@ pub struct Placement {
 #[serde(default, rename_all = "PascalCase")]
 pub struct UpdateConfig {
     pub failure_action: FailureAction,
+    pub order: UpdateOrder,
     /// How long a new task is monitored, in nanoseconds.
     pub monitor: u64,
 }

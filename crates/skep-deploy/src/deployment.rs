@@ -34,6 +34,7 @@ mod proxy_stack;
 mod pruning;
 mod pulls;
 mod restoration;
+mod retries;
 mod single_service;
 mod supplies;
 mod unreached;
@@ -122,7 +123,7 @@ pub struct Deployment {
 pub struct DeployOptions {
     /// Whether services that the files no longer have are removed. The stacks of a cluster's desired state always are.
     pub prunes: bool,
-    /// Whether all services change at once, and none is waited for.
+    /// Whether it ends once the last service has changed. Without a migration, all services then change at once.
     pub detaches: bool,
     /// Whether the wait has no events.
     pub is_quiet: bool,
@@ -502,6 +503,7 @@ impl Deployment {
             stacks.clone().with_local_images(local.chain(self.list_restored_images()).collect());
         let mut plan = Box::pin(stacks.plan(&project, self.resolve, cancel)).await?;
         Box::pin(networks::check_names(&plan, access, cancel)).await?;
+        self.plan_retries(&mut plan, current);
         plan.restart_dependents(&self.workflow);
         if renewed.is_empty() {
             needs.renewed =

@@ -31,7 +31,7 @@ use skep_service::{
     routes::PROXY_STACK,
     schedule::SCHEDULER_STACK,
     spec::ServiceUpdate,
-    stack::{Action, Plan, StackError, Stacks, Step},
+    stack::{Action, Condition, Plan, StackError, Stacks, Step},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -253,7 +253,11 @@ impl Rollout {
         }
         self.record(context.cancel).await?;
         self.begin_revision(now(), context).await;
-        let applied = match deployment.options.detaches {
+        // No service may change before its migration has completed.
+        let mut conditions =
+            deployment.workflow().dependencies.values().flat_map(|all| all.values());
+        let has_migration = conditions.any(|condition| *condition == Condition::Completed);
+        let applied = match deployment.options.detaches && !has_migration {
             true => stacks.apply(plan, tell, warn, context.cancel).await,
             false => {
                 let mut workflow = deployment.workflow().clone();

@@ -38,7 +38,7 @@ pub mod storage;
 
 /// Only a higher revision replaces the program on a node, so each change of its behavior must raise this number. Stored
 /// services of all earlier revisions start the new program, so it must still accept their arguments.
-pub const REVISION: u32 = 4;
+pub const REVISION: u32 = 5;
 
 /// The directory of a node that has the program.
 pub const NODE_DIRECTORY: &str = "/var/lib/skep-node";

@@ -119,6 +119,8 @@ pub enum Reason {
     NoNode,
     /// A network has no free address for a task.
     NoAddress,
+    /// The tasks run, and answer with a server error where the previous version did not.
+    ServerError,
     Removed,
 }
 
@@ -143,6 +145,12 @@ impl fmt::Display for Shortfall {
                     f,
                     "the update of service {service} failed and was rolled back{}",
                     said(text)
+                );
+            }
+            Reason::ServerError => {
+                return write!(
+                    f,
+                    "the new version of service {service} answers with a server error"
                 );
             }
             Reason::Removed => return write!(f, "service {service} was removed while waiting"),

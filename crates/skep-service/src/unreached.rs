@@ -1,6 +1,6 @@
-//! Describes a service whose tasks run, but accept no connection from the proxy.
+//! Describes a service whose tasks run, but do not serve the proxy's requests.
 
-use skep_context::Context;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     Services,
@@ -11,27 +11,27 @@ use crate::{
 };
 
 impl Shortfall {
-    /// Returns whether it is a result of [`Services::describe_unreached`]. No other cause is a task that runs.
+    /// Returns whether the proxy could not connect. Only [`Services::describe_unserved`] gives a task that runs as the cause.
     #[doc(hidden)]
     pub fn is_unreached(&self) -> bool {
-        self.cause.as_ref().is_some_and(|cause| cause.state == TaskState::Running)
+        self.reason != Reason::ServerError
+            && self.cause.as_ref().is_some_and(|cause| cause.state == TaskState::Running)
     }
 }
 
 impl Services {
-    /// Returns the shortfall of a service whose `url` has failed with the proxy's `error` until the context's timeout.
+    /// Returns the shortfall of a service whose request has failed with `error`.
     ///
     /// # Errors
     /// As [`Services::service`].
     #[doc(hidden)]
-    pub async fn describe_unreached(
+    pub async fn describe_unserved(
         &self,
         service: &str,
-        url: &str,
-        error: &str,
-        context: Context<'_>,
+        reason: Reason,
+        error: String,
+        cancel: &CancellationToken,
     ) -> Result<Shortfall, ServiceError> {
-        let cancel = context.cancel;
         let service = self.service(service, cancel).await?;
         let own = [("service", service.id.as_str())];
         let (tasks, nodes) = tokio::try_join!(self.tasks(&own, cancel), self.nodes(cancel))?;
@@ -39,18 +39,11 @@ impl Services {
         let wanted = current.clone().count() as u64;
         let running = current.clone().find(|task| task.status.state == TaskState::Running);
         let cause = match running {
-            Some(task) => Some(Cause {
-                error: format!("the proxy cannot connect for {url}: {error}"),
-                ..self.describe(&service, task, &nodes, cancel).await?
-            }),
+            Some(task) => {
+                Some(Cause { error, ..self.describe(&service, task, &nodes, cancel).await? })
+            }
             None => self.find_cause(&service, &tasks, &nodes, |_| true, cancel).await?,
         };
-        Ok(Shortfall {
-            service: service.spec.name,
-            reason: Reason::Late(context.timeout),
-            good: 0,
-            wanted,
-            cause,
-        })
+        Ok(Shortfall { service: service.spec.name, reason, good: 0, wanted, cause })
     }
 }

@@ -13,6 +13,7 @@ mod concurrency;
 mod coverage;
 mod data;
 mod data_commands;
+mod defaults;
 mod edits;
 mod effect;
 mod firewall;

@@ -11,7 +11,7 @@ use skep_context::{Context, scaled};
 use skep_node::judge::site::Answer;
 use skep_service::{
     api::{Mode, Service},
-    converge::Shortfall,
+    converge::{Reason, Shortfall},
     routes::{HEALTH_PATH_LABEL, Route},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -26,6 +26,9 @@ use super::{
 
 /// It is longer than the proxy's own limits for such a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long a new version may answer with a server error other than those of a slow start.
+const ERROR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of a request for one host name of a service. It is displayed as a sentence.
 #[derive(Debug, Clone)]
@@ -219,7 +222,7 @@ pub async fn await_routes(
     routes: &[Route],
     context: Context<'_>,
 ) -> Result<Vec<Shortfall>, ClusterError> {
-    Ok(await_answers(access, routes, true, context).await?.unreached)
+    Ok(await_answers(access, routes, &BTreeSet::new(), true, context).await?.unreached)
 }
 
 /// The result of the requests for several routes.
@@ -230,10 +233,12 @@ pub(crate) struct Reachability {
     pub(crate) has_gaps: bool,
 }
 
-/// As [`await_routes`]. The proxy only needs to have the routes if they `are_public`.
+/// As [`await_routes`]. The proxy only needs to have the routes if they `are_public`. A server error is a failure of
+/// the services that `have_answered` without one before.
 pub(crate) async fn await_answers(
     access: &SwarmAccess,
     routes: &[Route],
+    have_answered: &BTreeSet<String>,
     are_public: bool,
     context: Context<'_>,
 ) -> Result<Reachability, ClusterError> {
@@ -243,7 +248,7 @@ pub(crate) async fn await_answers(
     let deadline = context.deadline();
     let client = access.services();
     let mut answers = Box::pin(request_once(access, routes, are_public, context.cancel)).await?;
-    Box::pin(repeat_unreached(access, &mut answers, deadline, context)).await?;
+    Box::pin(repeat_failures(access, &mut answers, have_answered, deadline, context)).await?;
     let mut broken: Vec<Shortfall> = Vec::new();
     let mut unrouted = Vec::new();
     for answer in &answers {
@@ -251,8 +256,21 @@ pub(crate) async fn await_answers(
         match &answer.outcome {
             RouteOutcome::Answered(..500) => {}
             _ if broken.iter().any(|short| short.service == *service) => {}
-            RouteOutcome::Unreached(error) => broken
-                .push(client.describe_unreached(service, &answer.url(), error, context).await?),
+            RouteOutcome::Unreached(error) => {
+                let error = format!("the proxy cannot connect for {}: {error}", answer.url());
+                let reason = Reason::Late(context.timeout);
+                broken
+                    .push(client.describe_unserved(service, reason, error, context.cancel).await?);
+            }
+            RouteOutcome::Answered(_) if have_answered.contains(service) => {
+                let described = client.describe_unserved(
+                    service,
+                    Reason::ServerError,
+                    answer.to_string(),
+                    context.cancel,
+                );
+                broken.push(described.await?);
+            }
             RouteOutcome::Unrouted => unrouted.push(answer.to_string()),
             _ => context.events.warn("", answer.to_string()),
         }
@@ -285,10 +303,12 @@ async fn request_once(
     request_services(access, &services, are_public, cancel).await
 }
 
-/// The names of the services that requests have not reached.
+/// The names of services by the results of their requests.
 #[derive(Debug)]
 pub(crate) struct UnreachedServices {
+    /// These include the services that answer with a server error.
     pub(crate) down: BTreeSet<String>,
+    pub(crate) answering: BTreeSet<String>,
     /// A request for these services could not be sent, so they may or may not work.
     pub(crate) unknown: BTreeSet<String>,
 }
@@ -310,36 +330,52 @@ pub(crate) async fn list_unreached(
             .map(|one| one.route.service.clone())
             .collect()
     };
+    let down: BTreeSet<_> =
+        list(|one| one.is_failure() || matches!(one, RouteOutcome::Answered(500..)));
     Ok(UnreachedServices {
-        down: list(RouteOutcome::is_failure),
+        answering: &list(|one| matches!(one, RouteOutcome::Answered(..500))) - &down,
+        down,
         unknown: list(RouteOutcome::is_unknown),
     })
 }
 
-/// Repeats the requests that no task has received, until the deadline.
-async fn repeat_unreached(
+/// Repeats the requests that no task has received, and those with a server error of the services that `have_answered`.
+async fn repeat_failures(
     access: &SwarmAccess,
     answers: &mut [RouteAnswer],
+    have_answered: &BTreeSet<String>,
     deadline: Instant,
     context: Context<'_>,
 ) -> Result<(), ClusterError> {
+    let start = Instant::now();
+    let find_deadline = |answer: &RouteAnswer| match answer.outcome {
+        RouteOutcome::Unreached(_) => Some(deadline),
+        _ if !have_answered.contains(answer.service()) => None,
+        RouteOutcome::Answered(502..=504) => Some(deadline),
+        RouteOutcome::Answered(500..) => Some(deadline.min(start + scaled(ERROR_TIMEOUT))),
+        _ => None,
+    };
     let urls = Vec::from_iter(
-        answers.iter().filter(|one| one.outcome.is_unreached()).map(RouteAnswer::url),
+        answers.iter().filter(|one| find_deadline(one).is_some()).map(RouteAnswer::url),
     );
     if urls.is_empty() {
         return Ok(());
     }
     let step = context.events.step("", format!("waiting for an answer at {}", urls.join(", ")));
     loop {
-        let unreached = Vec::from_iter(answers.iter_mut().filter(|one| one.outcome.is_unreached()));
-        let Some(first) = unreached.first() else { return step.end_with(Ok(())) };
+        let failed = Vec::from_iter(answers.iter_mut().filter(|one| find_deadline(one).is_some()));
+        let Some(first) = failed.first() else { return step.end_with(Ok(())) };
         step.progress(first.to_string());
-        if Instant::now() >= deadline {
-            step.failed("the proxy reaches no task");
+        if failed.iter().all(|one| find_deadline(one) <= Some(Instant::now())) {
+            step.failed(if first.outcome.is_unreached() {
+                "the proxy reaches no task"
+            } else {
+                "server error"
+            });
             return Ok(());
         }
         sleep(POLL_INTERVAL).await;
-        send_requests(access, unreached, context.cancel).await?;
+        send_requests(access, failed, context.cancel).await?;
     }
 }
 

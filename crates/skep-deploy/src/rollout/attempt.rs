@@ -30,6 +30,8 @@ pub(super) struct Attempt {
     last_good: Option<Revision>,
     /// The services that were unhealthy before the rollout, although they had the last good version.
     unhealthy: BTreeSet<String>,
+    /// The services whose host names answered without a server error before the rollout.
+    pub(super) answering: BTreeSet<String>,
 }
 
 /// The revision to which a stack can return after a failed deployment.
@@ -119,10 +121,11 @@ impl Rollout {
             history.push(found);
         }
         // Only a request shows that a service is down although its tasks run.
-        let looks_healthy =
-            |one: &Service| self.keeps(&one.spec.name) && !unhealthy.contains(&one.spec.name);
+        let looks_healthy = |one: &Service| {
+            running.services.contains_key(&one.spec.name) && !unhealthy.contains(&one.spec.name)
+        };
         let unreached = Box::pin(list_unreached(access, looks_healthy, cancel)).await?;
-        unhealthy.extend(unreached.down);
+        unhealthy.extend(unreached.down.into_iter().filter(|name| self.keeps(name)));
         let differing = history.find_last_good().map(|good| good.release.list_differing(&running));
         unhealthy.retain(|name| differing.as_ref().is_some_and(|all| !all.contains(name)));
         for kept in &mut history.revisions {
@@ -150,7 +153,8 @@ impl Rollout {
         let last_good = history.find_last_good().cloned();
         let number = history.push(revision);
         // The way back is known from here on, even if the managers' disks are full.
-        self.progress().attempt = Some(Attempt { number, jobs, last_good, unhealthy });
+        self.progress().attempt =
+            Some(Attempt { number, jobs, last_good, unhealthy, answering: unreached.answering });
         storage::write_history(access, history, cancel).await
     }
 

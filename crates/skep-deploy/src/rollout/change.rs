@@ -2,7 +2,7 @@
 
 use skep_service::{
     Kind,
-    stack::{Action, Change, PAUSED, PUBLIC_LABEL, Plan, Step, TaskEffect},
+    stack::{Action, Change, PUBLIC_LABEL, Plan, Step, TaskEffect},
     storage::{BUILT_LABEL, SAVED_LABEL, UNPINNED_LABEL},
 };
 
@@ -42,10 +42,6 @@ impl StackChange {
         let effect = step.effect();
         let text = match &step.action {
             Action::Create => format!("create {kind} {name}"),
-            // Resuming a paused update replaces working tasks, so the user must decide that.
-            Action::Update(changes) if changes.iter().all(|one| one.field == PAUSED) => {
-                return None;
-            }
             Action::Update(changes) => {
                 let entries = changes.iter().flat_map(Change::entries);
                 let mut entries: Vec<_> = entries.map(|entry| entry.to_string()).collect();

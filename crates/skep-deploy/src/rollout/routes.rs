@@ -102,7 +102,8 @@ impl Rollout {
     /// Requests the host names of the services that have converged, unless the rollout is detached or has failed.
     ///
     /// # Errors
-    /// [`ClusterError::SeveralNotConverged`] with the services that the proxy does not reach in time;
+    /// [`ClusterError::SeveralNotConverged`] with the services that the proxy does not reach in time, or that have begun to
+    /// answer with a server error;
     /// [`ClusterError::Service`].
     #[doc(hidden)]
     pub async fn await_routes(&self, context: Context<'_>) -> Result<(), ClusterError> {
@@ -112,8 +113,11 @@ impl Rollout {
         let failed = self.list_failed();
         let mut routes = list_routes(&self.deployment.project);
         routes.retain(|route| !failed.contains(&route.service) && self.awaits(&route.service));
+        let answering =
+            self.progress().attempt.as_ref().map(|one| one.answering.clone()).unwrap_or_default();
         let Reachability { unreached, has_gaps } =
-            Box::pin(await_answers(&self.access, &routes, false, self.limit(context))).await?;
+            Box::pin(await_answers(&self.access, &routes, &answering, false, self.limit(context)))
+                .await?;
         self.progress().has_requested_routes = !has_gaps;
         if unreached.is_empty() { Ok(()) } else { self.note_broken(unreached) }
     }

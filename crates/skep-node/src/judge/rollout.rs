@@ -5,7 +5,7 @@
 //!   none ──────────────► Stable, once everything runs: watched for a while longer
 //!   updating ──────────► Going
 //!   completed ─────────► Done, once everything runs: the engine has watched the update
-//!   paused ────────────► Paused
+//!   paused ────────────► Paused; Stable, once everything runs the current specification
 //!   rollback_started ──► Going
 //!   rollback_paused ───► Paused
 //!   rollback_completed ► RolledBack, once everything runs
@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use skep_api::{
-    Id, Mode, Node, NodeState, RestartCondition, Service, Task, TaskState, UpdateState,
+    Id, Mode, Node, NodeState, RestartCondition, Service, Task, TaskState, UpdateOrder, UpdateState,
 };
 
 use super::constraint::is_eligible;
@@ -81,13 +81,14 @@ impl Picture<'_> {
         self.slots.values().copied().filter(over)
     }
 
-    /// Completed tasks of a server, which are not replaced. A service counts as a server if it publishes a port, or while
+    /// Completed tasks of a server, which are not replaced. A service counts as a server if it has a port or a host name, or while
     /// other tasks of it run. Other services may have done their work, as a migration does.
     #[doc(hidden)]
     pub fn stopped_servers<'s>(&'s self, service: &'s Service) -> impl Iterator<Item = &'s Task> {
         let tasks = self.slots.values().copied();
         let is_server = !service.spec.mode.is_job()
             && (!service.ports().is_empty()
+                || service.spec.labels.contains_key(super::site::PORT_LABEL)
                 || tasks.clone().any(|task| task.status.state == TaskState::Running));
         tasks.filter(move |task| is_server && has_ended_well(service, task))
     }
@@ -199,6 +200,8 @@ pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Pictur
         if whole { RolloutState::Done } else { RolloutState::Going }
     } else {
         match update {
+            // The cause is gone, and no task is left to update. One that has started first may still have its predecessor.
+            UpdateState::Paused if whole && !starts_first(service) => RolloutState::Stable,
             UpdateState::Paused | UpdateState::RollbackPaused => RolloutState::Paused,
             UpdateState::Updating | UpdateState::RollbackStarted => RolloutState::Going,
             _ if !whole => RolloutState::Going,
@@ -210,6 +213,10 @@ pub fn judge<'a>(service: &Service, tasks: &'a [Task], nodes: &[Node]) -> Pictur
         }
     };
     Picture { slots, good, wanted, verdict }
+}
+
+fn starts_first(service: &Service) -> bool {
+    service.spec.update_config.as_ref().is_some_and(|one| one.order == UpdateOrder::StartFirst)
 }
 
 fn is_good(service: &Service, task: &Task) -> bool {

@@ -47,11 +47,13 @@ impl Plan {
         let pairs = workflow.dependency_options.restarting.iter();
         let due: BTreeSet<_> =
             pairs.filter(|(_, other)| replaced.contains(other)).map(|(name, _)| name).collect();
-        for step in self
-            .steps
-            .iter_mut()
-            .filter(|step| due.contains(&step.name) && !replaced.contains(&step.name))
-        {
+        self.restart(|name| due.contains(name));
+    }
+
+    /// Replaces the tasks of the selected services, unless the plan does so anyway.
+    pub fn restart(&mut self, is_due: impl Fn(&String) -> bool) {
+        let is_kept = |step: &&mut Step| step.effect() != TaskEffect::Replaces;
+        for step in self.steps.iter_mut().filter(is_kept).filter(|step| is_due(&step.name)) {
             let (Desired::Service(spec), Action::Keep | Action::Update(_)) =
                 (&mut step.desired, &step.action)
             else {

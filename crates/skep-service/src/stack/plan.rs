@@ -12,6 +12,7 @@ mod versions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use skep_engine::ApiVersion;
 use skep_model::Advice;
@@ -30,8 +31,10 @@ use super::{
 };
 use crate::{
     Kind, ServiceError,
-    api::{Id, Mount, raw_spec},
+    api::{Id, Mount, Service, raw_spec},
     change::{Change, PAUSED, diff_specs, force_update, is_ignored_placement},
+    converge::{RolloutState, judge},
+    list::PRESENT,
 };
 
 /// Task fields that older engines silently ignore: their path, their key in files, and the minor
@@ -246,11 +249,12 @@ impl Stacks {
             }
         }
         steps.extend(first);
+        let paused = self.list_paused(stack, &found, cancel).await?;
         for (wanted, mut spec) in project.services.iter().zip(specs) {
             later_versions
                 .iter()
                 .for_each(|(name, step)| versions::use_version(&mut spec, name, step));
-            match service_step(stack, wanted, spec, &found) {
+            match service_step(stack, wanted, spec, &found, &paused) {
                 Ok(mut step) => {
                     if let (Action::Update(changes), false) = (&mut step.action, self.shows_values)
                     {
@@ -268,6 +272,34 @@ impl Stacks {
             return Ok(Plan { stack: stack.clone(), steps, warnings });
         }
         Err(StackError::Obstacles { stack: stack.clone(), obstacles })
+    }
+
+    /// Returns the services of a stack whose update is paused, and has left a task that does not run their specification.
+    async fn list_paused(
+        &self,
+        stack: &str,
+        found: &ExistingObjects,
+        cancel: &CancellationToken,
+    ) -> Result<BTreeSet<String>, ServiceError> {
+        let is_paused = |one: &&Value| {
+            is_of(stack, &one["Spec"]["Labels"])
+                && text_at(one, "/UpdateStatus/State").ends_with("paused")
+        };
+        let services = found
+            .services
+            .iter()
+            .filter(is_paused)
+            .filter_map(|one| Service::deserialize(one).ok());
+        let each = services.map(|service| async move {
+            let filters = [("service", service.id.as_str()), PRESENT];
+            let (tasks, nodes) = tokio::try_join!(
+                self.services().tasks(&filters, cancel),
+                self.services().nodes(cancel)
+            )?;
+            let is_stuck = judge(&service, &tasks, &nodes).verdict == RolloutState::Paused;
+            Ok::<_, ServiceError>(is_stuck.then_some(service.spec.name))
+        });
+        Ok(try_join_all(Vec::from_iter(each)).await?.into_iter().flatten().collect())
     }
 
     /// Fields that an older engine would ignore silently.
@@ -365,6 +397,7 @@ fn service_step(
     wanted: &StackService,
     mut spec: Value,
     found: &ExistingObjects,
+    paused: &BTreeSet<String>,
 ) -> Result<Step, Obstacle> {
     let name = &wanted.name;
     let Some(known) = found.services.iter().find(|one| text_at(one, "/Spec/Name") == name) else {
@@ -393,7 +426,7 @@ fn service_step(
         force_update(&mut spec);
     }
     let update = text_at(known, "/UpdateStatus/State");
-    if changes.is_empty() && ["paused", "rollback_paused"].contains(&update) {
+    if changes.is_empty() && paused.contains(name) {
         // A paused update only resumes if the specification changes.
         force_update(&mut spec);
         changes.push(Change {

@@ -162,6 +162,10 @@ impl Workload {
                 continue;
             }
             let has_failed = last.is_some_and(|task| task.state == "failed");
+            let restarts = spec["TaskTemplate"]["RestartPolicy"]["Condition"] != "none";
+            if has_failed && !restarts && last.is_some_and(|task| !task.is_outdated(service)) {
+                continue;
+            }
             // With stop-first, the new task exists at once, but starts after the old one has stopped.
             let stopping =
                 self.tasks.iter().filter(|task| is_own(task) && task.state == "stopping");

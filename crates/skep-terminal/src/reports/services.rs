@@ -101,6 +101,7 @@ pub(super) async fn fallen_short(
                  --update-order stop-first {name}`"
             ))
         }
+        Reason::ServerError => failure.with_fix(format!("`skep service logs{option} {name}` shows its errors")),
         Reason::NoAddress => failure.with_fix(format!(
             "a network may have no free addresses: `skep network inspect{option} NAME` shows its \
              subnet; the leader's engine log names the network"
