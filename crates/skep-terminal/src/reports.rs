@@ -4,7 +4,6 @@
 pub mod archives;
 pub mod brief;
 pub mod certificates;
-mod compat;
 mod guest_systems;
 pub mod images;
 pub mod lifecycle;

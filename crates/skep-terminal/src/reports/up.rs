@@ -18,8 +18,6 @@ use skep_cluster::{
 use skep_model::{ClusterName, MachineName};
 use skep_service::{OWN_STACKS, Services, stack::Action};
 
-#[expect(deprecated, reason = "its released path")]
-pub use super::compat::without_known_notes;
 use super::{
     lifecycle::suggest_next,
     plural_suffix,
