@@ -251,6 +251,9 @@ pub(super) async fn up(context: &Context, args: &args::Up) -> Result<bool, Failu
     {
         return Ok(false);
     }
+    if args.which.file.is_none() && args.from.is_none() {
+        context.selection.check_new_name()?;
+    }
     let Some(found) = context.selection.find_file(args.which.file.as_deref())? else {
         return Ok(false);
     };

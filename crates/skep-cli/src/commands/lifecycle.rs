@@ -42,11 +42,8 @@ fn warn_of_other_files(context: &Context) {
 }
 
 pub(super) async fn up(context: &Context, args: Up) -> Result<(), Failure> {
-    // A mistyped name would create a local cluster, and a missing one would deploy nothing.
+    // A missing name would deploy nothing.
     if args.which.file.is_none() {
-        if args.from.is_none() {
-            context.selection.check_new_name()?;
-        }
         warn_of_other_files(context);
     }
     // A cluster file takes precedence over flags.

@@ -150,7 +150,9 @@ impl<'a> NetworkComparison<'a> {
         new_hosts: BTreeMap<MachineName, HostNetwork>,
         cancel: &CancellationToken,
     ) -> Result<NetworkPlan, ClusterError> {
-        if !self.target.driver.is_public() {
+        let has_settings =
+            self.current != NetworkSettings::default() || self.keys != NetworkKeys::default();
+        if !has_settings && !self.target.driver.is_public() {
             return Ok(NetworkPlan::default());
         }
         self.observe(survey, cancel).await?;

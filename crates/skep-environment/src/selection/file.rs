@@ -88,7 +88,9 @@ impl Selection {
         let here = std::env::current_dir().unwrap_or_default();
         files.extend(list_environments(&here).iter().map(|one| name_environment(one).into()));
         let Some(first) = files.first() else { return Ok(()) };
-        if self.existing_home().is_some() && self.home()?.has_cluster(name) {
+        if self.existing_home().is_some()
+            && self.home()?.layout().cluster(name).directory().exists()
+        {
             return Ok(());
         }
         let all = Vec::from_iter(files.iter().map(|path| path.display().to_string())).join(", ");
