@@ -296,7 +296,7 @@ mod tests {
         assert!(all.len() > 200, "only {} were found", all.len());
         let mut root = Cli::command();
         root.build();
-        assert_eq!(unknown(&root, "skep --name prod deploy").unwrap(), "no deploy");
+        assert_eq!(unknown(&root, "skep --name prod ship").unwrap(), "no ship");
         let wrong = all.iter().filter_map(|(path, command)| {
             Some(format!("{}: `{command}`: {}", path.display(), unknown(&root, command)?))
         });

@@ -69,6 +69,7 @@ pub(crate) fn have_their_causes(lab: &Lab) {
 
     deploy("r", RELEASES).env("RELEASE", "1").succeeds();
     deploy("r", RELEASES)
+        .args(["--auto-rollback=false"])
         .env("RELEASE", "2")
         // A busy node reports the failure after a short monitor window.
         .env("MONITOR", "30s")

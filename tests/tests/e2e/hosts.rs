@@ -177,8 +177,11 @@ fn in_a_file(lab: &Lab, host: &Host) {
     nodes.sort_unstable();
     assert_eq!(nodes, ["box Ready Leader", "inside Ready "]);
     a_lost_record_is_rebuilt(lab, || skep(&["up", "-f", &file]));
-    skep(&["down"]).exits(3).says("runs on existing hosts");
-    skep(&["down", "--yes"]).succeeds();
+    // The file has no key that asks for any of this.
+    host.sh("sh /etc/skep-firewall check && ! grep tlsverify /etc/docker/daemon.json").succeeds();
+    skep(&["down", "--yes"]).exits(3).says("is protected");
+    skep(&["down", "--name", lab.cluster()]).exits(3).says("runs on existing hosts");
+    skep(&["down", "--name", lab.cluster(), "--yes"]).succeeds();
 }
 
 pub(crate) fn a_hardened_host_is_reached_as_ssh_reaches_it() {

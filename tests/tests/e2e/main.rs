@@ -170,6 +170,7 @@ fn main() -> ExitCode {
         rollbacks_restore_whole_stacks,
         strangers_reach_only_public_ports,
         outages_hide_no_fault_and_undo_no_fix,
+        a_file_without_keys_is_safe,
         changes_of_an_admin_are_repaired,
         backups_have_volumes_that_belong_together,
         the_manuals_dumps_have_all_databases_and_roles,

@@ -32,6 +32,7 @@ const BROKEN: &str = include_str!("../../fixtures/sessions/example-broken.md");
 const ROLLBACKS: &str = include_str!("../../fixtures/sessions/rollbacks.md");
 const SECRETS: &str = include_str!("../../fixtures/sessions/secrets.md");
 const OUTAGES: &str = include_str!("../../fixtures/sessions/outages.md");
+const DEFAULTS: &str = include_str!("../../fixtures/sessions/defaults.md");
 const ADMIN: &str = include_str!("../../fixtures/sessions/admin.md");
 const FIREWALL: &str = include_str!("../../fixtures/sessions/firewall.md");
 const ENCRYPTION: &str = include_str!("../../fixtures/sessions/encryption.md");
@@ -249,6 +250,10 @@ pub(crate) fn debian_12_gets_its_engine() {
 
 pub(crate) fn outages_hide_no_fault_and_undo_no_fix() {
     on_three_hosts(|_, _, as_ann, _| as_ann.follow(OUTAGES));
+}
+
+pub(crate) fn a_file_without_keys_is_safe() {
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(DEFAULTS));
 }
 
 pub(crate) fn changes_of_an_admin_are_repaired() {

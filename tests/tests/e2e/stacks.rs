@@ -122,6 +122,12 @@ fn a_stack_is_what_docker_makes_of_it(lab: &Lab) {
     let constraints =
         &mut made.get_mut("s_front").unwrap()["TaskTemplate"]["Placement"]["Constraints"];
     assert_eq!(constraints.as_array_mut().unwrap().pop().unwrap(), PIN);
+    for (name, spec) in
+        made.iter_mut().filter(|(name, _)| expected[*name]["TaskTemplate"]["LogDriver"].is_null())
+    {
+        let logging = spec["TaskTemplate"].as_object_mut().unwrap().shift_remove("LogDriver");
+        assert_eq!(logging.unwrap()["Options"]["max-size"], "10m", "{name}");
+    }
     let made_others = others(lab);
     for (name, spec) in &expected {
         assert_eq!(format!("{:#}", made[name]), format!("{spec:#}"));
@@ -153,7 +159,7 @@ fn pruning_comes_last_and_nothing_changes_what_cannot_be(lab: &Lab) {
 
     // A busy node reports the failure after a short monitor window.
     let failing = small("exit 7", false).replace("monitor: 1s", "monitor: 30s");
-    let broken = deploy(lab, &failing, "--prune").exits(4);
+    let broken = deploy(lab, &failing, "--prune --auto-rollback=false").exits(4);
     broken.says("s_front").says("nothing was pruned; s_more still running");
     assert!(services().contains("s_more"));
 
@@ -171,6 +177,8 @@ fn pruning_comes_last_and_nothing_changes_what_cannot_be(lab: &Lab) {
     let plan = deploy(lab, &small("sleep 2000", false), "--prune --dry-run").succeeds();
     assert!(plan.stdout.contains("~ service s_front\n"), "{plan}");
     assert!(plan.stdout.contains("- service s_more\n"), "{plan}");
+    let shown = deploy(lab, &small("sleep 2000", false), "--dry-run --show-values").succeeds();
+    assert!(shown.stdout.contains("sleep 2000") && !plan.stdout.contains("sleep 2000"), "{plan}");
     assert_eq!(versions(lab), before);
     let done = deploy(lab, &small("sleep 2000", false), "--prune").succeeds();
     assert_eq!(done.lines().last(), Some(&"Removing service s_more"), "{done}");

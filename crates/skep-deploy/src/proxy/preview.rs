@@ -240,8 +240,9 @@ mod tests {
 
     #[test]
     fn the_handlers_of_another_release_are_replaced() {
-        let wanted =
-            Config::of_proxy(&Proxy::default()).with_plain_routes(&create_table(&["web a"]));
+        let wanted = Config::of_proxy(&Proxy::default())
+            .with_request_log(true)
+            .with_plain_routes(&create_table(&["web a"]));
         assert!(list_changes(Some(&wanted), &wanted).is_empty());
         let earlier = String::from_utf8(wanted.to_bytes()).unwrap().replace("retry_match", "other");
         let earlier =

@@ -162,7 +162,10 @@ mod tests {
     #[test]
     fn the_first_format_opens_whole() {
         let histories = parse_newest(&[FIRST_FORMAT.into()]).unwrap();
-        assert_eq!(serde_json::json!(histories[0]), FIRST_FORMAT.parse::<Value>().unwrap());
+        let mut stored = FIRST_FORMAT.parse::<Value>().unwrap();
+        // Every rollback restores the whole stack now.
+        stored.as_object_mut().unwrap().remove("restores_whole_stack").unwrap();
+        assert_eq!(serde_json::json!(histories[0]), stored);
     }
 
     #[test]

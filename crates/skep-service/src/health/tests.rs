@@ -29,7 +29,8 @@ fn a_service_is_healthy_when_its_tasks_run_and_no_update_waits_for_anybody() {
     assert_eq!(trouble("completed", &[("running", 58)]), "");
     assert_eq!(trouble("", &[("starting", 58)]), "0 out of 1 tasks");
     assert_eq!(trouble("updating", &[("running", 58)]), "its update is in progress");
-    assert_eq!(trouble("paused", &[("running", 1)]), "its update is paused: a task failed");
+    assert_eq!(trouble("paused", &[("failed", 0), ("running", 1)]), "");
+    assert_eq!(trouble("paused", &[("failed", 1)]), "its update is paused: a task failed");
     assert_eq!(trouble("rollback_paused", &[]), "its rollback is paused: a task failed");
 }
 

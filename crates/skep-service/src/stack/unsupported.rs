@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn only_keys_without_an_effect_are_harmless() {
         let harmless = "version: '3'\nname: other\nservices:\n  db: {image: a}\n  web: {image: a, expose: [80], \
-                        attach: true, pull_policy: always, links: [db]}";
+                        attach: true, pull_policy: missing, links: [db]}";
         assert_eq!(count_warnings(Unsupported::Refused, harmless), [6, 0]);
         let others = "services: {web: {image: 'a$UNSET', privileged: true, external_links: [db], container_name: a}}";
         assert_eq!(count_warnings(Unsupported::Ignored, others), [4, 4]);

@@ -203,7 +203,9 @@ fn only_unset_variables_that_remain_are_a_leak() {
             ("b.yaml", &*format!("services: {{a: {{{later}}}}}")),
             ("a.env", "A=1\nB=pass$word"),
         ];
-        let leaks = super::load_workflow(&files, Default::default()).unwrap().1.leaks;
+        let mut options = skep_service::stack::LoadOptions::default();
+        options.rules = skep_service::stack::Rules::Compose;
+        let leaks = super::load_workflow(&files, options).unwrap().1.leaks;
         let texts = Vec::from_iter(leaks.iter().map(|leak| &leak.text));
         assert_eq!(texts.len(), usize::from(expected.is_some()), "{first}, {later}: {texts:?}");
         assert!(texts.iter().zip(expected).all(|(text, words)| text.contains(words)), "{texts:?}");

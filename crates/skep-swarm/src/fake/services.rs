@@ -141,6 +141,7 @@ fn filter(objects: impl Iterator<Item = Value>, query: &str) -> Value {
 }
 
 fn matches(object: &Value, filter: &str, value: &str) -> bool {
+    let labels = object.get("Labels").unwrap_or(&spec_of(object)["Labels"]);
     match filter {
         "service" => object["ServiceID"] == value,
         "node" => object["NodeID"] == value,
@@ -148,8 +149,8 @@ fn matches(object: &Value, filter: &str, value: &str) -> bool {
         "id" => id_of(object) == value,
         "name" => spec_of(object)["Name"].as_str().is_some_and(|name| name.starts_with(value)),
         "label" => match value.split_once('=') {
-            Some((key, value)) => spec_of(object)["Labels"][key] == value,
-            None => !spec_of(object)["Labels"][value].is_null(),
+            Some((key, value)) => labels[key] == value,
+            None => !labels[value].is_null(),
         },
         _ => true,
     }

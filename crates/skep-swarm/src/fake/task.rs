@@ -78,6 +78,8 @@ impl Task {
             "ID": self.id,
             "ServiceID": self.service["ID"],
             "Spec": self.service["Spec"]["TaskTemplate"],
+            // Engines filter tasks by the labels of their services.
+            "Labels": self.service["Spec"]["Labels"],
             "Slot": self.slot,
             "NodeID": self.node.as_deref().unwrap_or_default(),
             "Status": { "State": if self.state == "stopping" { "running" } else { self.state } },

@@ -98,13 +98,15 @@ fn an_update_has_converged_when_the_engine_says_so() {
         ("", RolloutState::Stable),
         ("updating", RolloutState::Going),
         ("completed", RolloutState::Done),
-        ("paused", RolloutState::Paused),
+        ("paused", RolloutState::Stable),
         ("rollback_started", RolloutState::Going),
         ("rollback_paused", RolloutState::Paused),
         ("rollback_completed", RolloutState::RolledBack),
     ] {
         assert_eq!(judged(&one, state, &whole).2, verdict, "{state}");
     }
+    assert_eq!(judged(&one, "paused", &["1@a running starting"]).2, RolloutState::Paused);
+    assert_eq!(judged(&replicated(2), "paused", &whole).2, RolloutState::Paused);
     for state in ["", "completed", "rollback_completed"] {
         assert_eq!(
             judged(&one, state, &["1@a running starting"]).2,
@@ -246,7 +248,7 @@ proptest! {
         prop_assert_eq!(wanted, replicas);
         if matches!(verdict, RolloutState::Stable | RolloutState::Done | RolloutState::RolledBack) {
             prop_assert_eq!(good, wanted);
-            prop_assert!(update != "updating" && update != "paused");
+            prop_assert!(update != "updating");
         }
         // The order in which an engine lists tasks decides nothing.
         let turned: Vec<&str> = texts.iter().rev().copied().collect();
