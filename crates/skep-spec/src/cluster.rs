@@ -151,6 +151,7 @@ impl ClusterSpec {
     pub fn configure_home(&self, home: &Home) -> Home {
         let mut home = home.clone().with_known_hosts(self.known_hosts.clone());
         home.engine_port = self.network.engine_port;
+        home.adopts_nodes = true;
         home.user_ssh = self.user_ssh.clone();
         home
     }

@@ -70,6 +70,8 @@ pub struct Home {
     /// Whether the engines of new hosts get a TLS port, instead of what their cluster says.
     #[doc(hidden)]
     pub engine_port: Option<bool>,
+    /// Whether new hosts are those of a desired state, instead of machines that are created individually.
+    pub adopts_nodes: bool,
     /// The user's SSH settings for the hosts that the store gets.
     #[doc(hidden)]
     pub user_ssh: Arc<UserSsh>,
@@ -140,6 +142,7 @@ impl Home {
             user: "another user".into(),
             known_hosts: None,
             engine_port: None,
+            adopts_nodes: false,
             user_ssh: Arc::default(),
             node_programs: Vec::new(),
             pool: HostPool::default(),

@@ -215,7 +215,8 @@ impl Adoption<'_> {
         let mark = closed_engine_port(&self.cluster.files(&self.machine.name));
         let of_cluster = NetworkSettings::load(home, &self.cluster.record().name)?.keys.engine_port;
         // The scripts of docker-machine need the port of a machine that is created individually.
-        let has_port = home.engine_port.or(of_cluster).unwrap_or(self.machine.role.is_none());
+        let is_new_node = home.adopts_nodes && self.machine.node.is_none();
+        let has_port = home.engine_port.or(of_cluster).unwrap_or(!is_new_node);
         if found.ca.is_none() && !has_port {
             mark.set(marks::Nothing {})?;
         }
