@@ -161,6 +161,8 @@ pub enum Operation {
     #[non_exhaustive]
     ConfigureNetwork {
         settings: NetworkSettings,
+        /// Whether no file has asked for the encryption. The plan may have had no login to find its obstacles.
+        encrypts_by_default: bool,
         /// Whether a running cluster only gets the firewall because that is the default.
         is_upkeep: bool,
         addresses: PrivateAddresses,

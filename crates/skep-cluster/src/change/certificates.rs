@@ -67,6 +67,7 @@ pub fn revoke_client_certificates<'a>(
             Operation::ConfigureNetwork {
                 settings,
                 is_upkeep: false,
+                encrypts_by_default: false,
                 addresses: Default::default(),
                 newcomers: Vec::new(),
             }

@@ -171,9 +171,18 @@ impl Run<'_> {
                 .await
             }),
 
-            Operation::ConfigureNetwork { settings, addresses, newcomers, .. } => {
-                boxed(executor.configure_network(settings, addresses, newcomers))
-            }
+            Operation::ConfigureNetwork {
+                settings,
+                encrypts_by_default,
+                addresses,
+                newcomers,
+                ..
+            } => boxed(executor.configure_network(
+                settings,
+                *encrypts_by_default,
+                addresses,
+                newcomers,
+            )),
             Operation::UpdateFirewall(update) => {
                 boxed(async move { update.run(&open()?, context).await })
             }

@@ -20,7 +20,7 @@ use skep_lifecycle::network::{
     ports::Publisher,
     state::{NetworkState, Upcoming},
 };
-use skep_model::{Check, Events, MachineName};
+use skep_model::{Check, Events, MachineName, Verdict};
 
 use super::Executor;
 use crate::operation::{Operation, ServiceAction, ServiceChange};
@@ -48,21 +48,25 @@ impl Executor<'_> {
     pub(super) async fn configure_network(
         &self,
         settings: &NetworkSettings,
+        encrypts_by_default: bool,
         addresses: &PrivateAddresses,
         newcomers: &[MachineName],
     ) -> Result<(), ClusterError> {
         let (home, name) = self.place()?;
-        self.check_newcomers(settings, addresses, newcomers).await?;
+        let mut settings = settings.clone();
+        self.check_newcomers(&mut settings, encrypts_by_default, addresses, newcomers).await?;
         update_record(home, name, self.context, |record| assign_addresses(record, addresses))
             .await?;
         exclude_earlier_releases(home, self.open_cluster()?.record())?;
         Ok(settings.save(home, name)?)
     }
 
-    /// Repeats the plan's checks before hosts join. The plan may have had no login, or found no engine.
+    /// Repeats the plan's checks before hosts join. The plan may have had no login, or found no engine. An obstacle
+    /// turns off the encryption that is only the default.
     async fn check_newcomers(
         &self,
-        settings: &NetworkSettings,
+        settings: &mut NetworkSettings,
+        encrypts_by_default: bool,
         addresses: &PrivateAddresses,
         newcomers: &[MachineName],
     ) -> Result<(), ClusterError> {
@@ -88,7 +92,15 @@ impl Executor<'_> {
             }
         }
         if encrypts {
-            checks.extend(encryption::list_obstacles(record, &hosts));
+            let mut obstacles = encryption::list_obstacles(record, &hosts);
+            if encrypts_by_default && !obstacles.is_empty() {
+                settings.keys.encrypt = None;
+                obstacles = encryption::judge_obstacles(record, |_| true, obstacles);
+            }
+            checks.extend(obstacles);
+        }
+        for warning in checks.extract_if(.., |one| one.verdict == Verdict::Warn) {
+            self.context.events.warn("", warning.reason());
         }
         let driver = record.driver.to_string();
         if checks.is_empty() { Ok(()) } else { Err(ClusterError::Preflight { driver, checks }) }
@@ -98,10 +110,17 @@ impl Executor<'_> {
     /// each plan has that step.
     pub(super) async fn prepare_overlay(&self, machine: &MachineName) -> Result<(), ClusterError> {
         let (home, name) = self.place()?;
-        let settings = NetworkSettings { is_untested: true, ..NetworkSettings::load(home, name)? };
+        let mut settings =
+            NetworkSettings { is_untested: true, ..NetworkSettings::load(home, name)? };
         if settings.has_overlay_options() {
             let newcomers = std::slice::from_ref(machine);
-            Box::pin(self.check_newcomers(&settings, &PrivateAddresses::new(), newcomers)).await?;
+            Box::pin(self.check_newcomers(
+                &mut settings,
+                false,
+                &PrivateAddresses::new(),
+                newcomers,
+            ))
+            .await?;
             settings.save(home, name)?;
         }
         Ok(())

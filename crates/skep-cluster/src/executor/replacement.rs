@@ -94,7 +94,14 @@ impl Run<'_> {
         addresses.retain(|machine, _| newcomers.contains(machine));
         // It refuses an engine or a kernel that cannot exchange encrypted traffic with the others.
         self.run_nested(
-            Operation::ConfigureNetwork { settings, addresses, newcomers, is_upkeep: false }.into(),
+            Operation::ConfigureNetwork {
+                settings,
+                addresses,
+                newcomers,
+                is_upkeep: false,
+                encrypts_by_default: false,
+            }
+            .into(),
         )
         .await
     }

@@ -98,34 +98,19 @@ impl<'a> NetworkComparison<'a> {
         if self.keys.encrypt.or(self.current.keys.encrypt).is_some() {
             return Vec::new();
         }
-        let is_new = self.may_choose_encryption();
-        let mut obstacles = Vec::new();
-        if is_new {
-            obstacles = encryption::list_obstacles(self.target, &self.state.hosts);
-            if obstacles.is_empty() {
-                self.keys.encrypt = Some(true);
-                return obstacles;
-            }
+        let is_node = |one: &MachineRecord| one.role.is_some();
+        if self.may_choose_encryption() {
+            let obstacles = encryption::list_obstacles(self.target, &self.state.hosts);
+            self.keys.encrypt = obstacles.is_empty().then_some(true);
+            return encryption::judge_obstacles(self.target, is_node, obstacles);
         }
         let has_joined = |one: &MachineRecord| {
             one.node.is_some() || self.state.hosts.get(&one.name).is_some_and(|host| host.is_node)
         };
-        let is_exposed = crosses_internet(self.target, |one| one.role.is_some())
-            && !crosses_internet(self.target, has_joined);
-        if !is_exposed {
-            return Vec::new();
-        }
-        let found = "it would cross the internet in clear text";
-        let fix = match is_new {
-            true => {
-                "remove the obstacles to encryption, or accept that with `encrypt = false` in [network]"
-            }
-            false => {
-                "set `encrypt` in [network]: true (encryption.md#encrypt-a-running-cluster), or false to accept that"
-            }
-        };
-        obstacles.push(Check::fail("the traffic between the hosts", found, fix));
-        obstacles
+        let is_exposed =
+            crosses_internet(self.target, is_node) && !crosses_internet(self.target, has_joined);
+        let fix = "set `encrypt` in [network]: true (encryption.md#encrypt-a-running-cluster), or false to accept that";
+        Vec::from_iter(is_exposed.then(|| encryption::refuse_clear_text(fix)))
     }
 
     /// Returns the key `firewall`. A command without a file leaves a firewall off that a file has turned off.
@@ -370,6 +355,7 @@ impl<'a> NetworkComparison<'a> {
         (*settings != self.current || !addresses.is_empty()).then(|| Operation::ConfigureNetwork {
             settings: settings.clone(),
             is_upkeep: is_upkeep && addresses.is_empty(),
+            encrypts_by_default: self.keys.encrypt != self.spec.network.encrypt,
             addresses,
             newcomers: self.list_newcomers(),
         })

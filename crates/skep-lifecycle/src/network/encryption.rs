@@ -34,6 +34,31 @@ pub fn crosses_internet(
     addresses.len() > 1 && addresses.iter().any(is_public)
 }
 
+/// Returns what the `obstacles` mean for a new swarm of the selected machines, whose file has not asked for encryption: a
+/// refusal between public addresses, and otherwise a warning.
+pub fn judge_obstacles(
+    record: &ClusterRecord,
+    is_selected: impl Fn(&MachineRecord) -> bool,
+    mut obstacles: Vec<Check>,
+) -> Vec<Check> {
+    if !obstacles.is_empty() && crosses_internet(record, &is_selected) {
+        obstacles.push(refuse_clear_text(
+            "remove these obstacles, or accept that with `encrypt = false` in [network]",
+        ));
+        return obstacles;
+    }
+    let has_traffic = record.machines.iter().filter(|one| is_selected(one)).count() > 1;
+    let warn = |one: Check| {
+        Check::warn(one.what, format!("the swarm is not encrypted: {}", one.found), one.fix)
+    };
+    obstacles.into_iter().take(usize::from(has_traffic)).map(warn).collect()
+}
+
+/// Returns the failed check for traffic that would begin to cross the internet without encryption.
+pub fn refuse_clear_text(fix: &'static str) -> Check {
+    Check::fail("the traffic between the hosts", "it would cross the internet in clear text", fix)
+}
+
 /// Returns a failed check for each host that lacks its private address.
 pub fn list_missing_addresses(
     addresses: &PrivateAddresses,
@@ -119,6 +144,37 @@ mod tests {
     use skep_machine::DriverKind;
 
     use super::*;
+
+    #[test]
+    fn only_public_addresses_need_encryption() {
+        use skep_model::Verdict::{Fail, Warn};
+        for (addresses, expected) in [
+            ("203.0.113.1", &[][..]),
+            ("10.0.0.1 100.64.0.2 192.168.1.3", &[Warn]),
+            ("10.0.0.1 203.0.113.2", &[Fail, Fail]),
+        ] {
+            let mut record = ClusterRecord::new("prod".parse().unwrap(), DriverKind::Ssh);
+            record.machines.extend(addresses.split(' ').zip(1..).map(|(address, place)| {
+                MachineRecord {
+                    address: address.parse().ok(),
+                    ..MachineRecord::new(
+                        format!("web{place}").parse().unwrap(),
+                        None,
+                        place,
+                        DriverKind::Ssh,
+                    )
+                }
+            }));
+            let checks =
+                judge_obstacles(&record, |_| true, vec![Check::fail("web1", "no ESP", "")]);
+            assert_eq!(
+                Vec::from_iter(checks.iter().map(|one| one.verdict)),
+                expected,
+                "{addresses}"
+            );
+            assert!(judge_obstacles(&record, |_| true, Vec::new()).is_empty());
+        }
+    }
 
     #[test]
     fn each_obstacle_is_named() {
