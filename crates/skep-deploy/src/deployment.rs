@@ -66,6 +66,7 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::build::Builder;
+pub(crate) use self::data::only_protects_data;
 pub(crate) use self::pruning::{prune_nodes, remove_expired_images};
 pub(crate) use self::restoration::describe_migrations;
 #[doc(hidden)]

@@ -78,7 +78,7 @@ pub struct Proxy {
     pub nodes: Vec<String>,
     /// Whether the `trusted_proxies` may send the client's address with the PROXY protocol.
     pub accepts_proxy_protocol: bool,
-    /// Whether it logs requests. `None` means that it does, and that beginning to log is no difference in a plan.
+    /// Whether it logs requests. `None` means that it does, and that beginning to log is only a note in a plan.
     pub logs_requests: Option<bool>,
 }
 

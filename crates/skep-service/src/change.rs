@@ -15,7 +15,7 @@ pub const PREVIOUS_IMAGE_LABEL: &str = "skep.previous-image";
 /// The label of a service whose update settings skep has chosen for one quick update.
 pub(crate) const QUICK_LABEL: &str = "skep.quick-update";
 
-/// Labels that are no difference. Services that an earlier release has deployed can have the second one.
+/// Labels that plans ignore. Services that an earlier release has deployed can have the second one.
 const IGNORED_LABELS: [&str; 2] = [PREVIOUS_IMAGE_LABEL, "skep.https.monitored"];
 
 /// The fields of a container with variables or arguments.

@@ -25,6 +25,7 @@ pub const PROXY_SERVICE: &str = skep_node::PROXY_SERVICE;
 #[doc(hidden)]
 pub const PROXY_PORTS: [u16; 2] = [80, 443];
 
+/// The label with a route's rules, in the syntax of a Caddyfile.
 pub const RULES_LABEL: &str = "skep.https.rules";
 
 const REUSE_LABEL: &str = "skep.https.reuse-connections";

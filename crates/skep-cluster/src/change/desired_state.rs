@@ -1,6 +1,6 @@
 //! How the desired state of a program or of a cluster file is read, planned and recorded.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use skep_access::{Cluster, ClusterError, ClusterRecord, Home, rebuild::rebuild, team};
 use skep_context::Context;
@@ -262,6 +262,7 @@ impl UpPlan {
         let cluster = Cluster::new(&self.home, record);
         exclude_earlier_releases(&self.home, cluster.record())?;
         let stacks = Vec::from_iter(self.list_unchanged().iter().map(|one| one.stack.clone()));
+        let mut warnings = BTreeMap::new();
         let deployments =
             self.spec.deployments.iter().filter(|_| cluster.record().driver.is_public());
         for deployment in
@@ -269,7 +270,9 @@ impl UpPlan {
         {
             let leaks = Box::pin(deployment.list_leaks(context.cancel)).await?;
             record_leaks(&cluster, &deployment.project.stack, &leaks)?;
+            warnings.extend(leaks.into_iter().map(|leak| (leak.text.clone(), leak)));
         }
+        warnings.into_values().for_each(|leak| context.events.warn("", leak));
         record_unchanged_stacks(&cluster, checkout, &stacks, context.cancel).await?;
         self.list_unchanged()
             .into_iter()

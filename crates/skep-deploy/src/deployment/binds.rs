@@ -15,7 +15,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{BindCopy, Current, Deployment, Preparations};
+use super::{BindCopy, Current, Deployment, Preparations, is_bind_copy};
 use crate::tree::{join_path, resolve_links};
 
 /// Returns the paths of this host that services bind.
@@ -105,11 +105,23 @@ impl Deployment {
             return false;
         }
         let Some(current) = current else { return check_copyable(project, path).is_ok() };
-        // A node that does not answer must not change what the tasks bind.
-        let mut mounts =
-            current.services.iter().flat_map(|one| one.spec.task_template.container_spec.mounts());
-        !mounts.any(|mount| Path::new(mount.source) == path)
-            && find_on_nodes(path, current.access, cancel).await != Some(true)
+        // A running service keeps what it binds, whichever nodes answer.
+        for service in &project.services {
+            let running = current
+                .find_service(&service.name)
+                .map(|one| &one.spec.task_template.container_spec);
+            for wanted in
+                raw_spec::list_mounts(&service.spec).filter(|mount| Path::new(mount.source) == path)
+            {
+                let mut mounts = running.iter().flat_map(|one| one.mounts());
+                match mounts.find(|mount| mount.target == wanted.target) {
+                    Some(mount) if mount.source == wanted.source => return false,
+                    Some(mount) if is_bind_copy(mount.source) => return true,
+                    _ => {}
+                }
+            }
+        }
+        find_on_nodes(path, current.access, cancel).await != Some(true)
     }
 
     fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
@@ -190,6 +202,7 @@ async fn find_on_nodes(
 ) -> Option<bool> {
     let command = &Command::new("test").arg("-e").arg(path.to_string_lossy()).as_root();
     let each = access.reached.iter().map(|node| async move {
+        // `None` is unknown, and never counts as a missing path.
         let output = access.log_in(node, cancel).await.ok()?.run_any(command, cancel).await.ok()?;
         Some(output.code)
     });

@@ -8,8 +8,8 @@ use skep_service::{
     Kind,
     api::{Service, ServiceSpec},
     spec::image::is_named,
-    stack::{Action, Plan, Project, TaskEffect},
-    storage::list_data,
+    stack::{Action, Change, PUBLIC_LABEL, Plan, Project, Step, TaskEffect},
+    storage::{BUILT_LABEL, SAVED_LABEL, UNPINNED_LABEL, list_data},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +28,18 @@ pub(super) fn list_changed(plan: &Plan) -> impl Iterator<Item = &str> {
         Action::Keep | Action::Prune => false,
     });
     changed.map(|step| step.name.as_str())
+}
+
+/// Returns whether a step only gives a service the pins and labels that this release derives from its files.
+pub(crate) fn only_protects_data(step: &Step) -> bool {
+    let is_derived = |change: &Change| match change.field.strip_prefix("Labels.") {
+        Some(UNPINNED_LABEL) => change.new.is_some(),
+        Some(PUBLIC_LABEL) => change.old.is_none() && change.new == Some("false".into()),
+        Some(label) => [BUILT_LABEL, SAVED_LABEL].contains(&label),
+        None => change.is_pin(),
+    };
+    step.effect() == TaskEffect::Keeps
+        && matches!(&step.action, Action::Update(all) if all.iter().all(is_derived))
 }
 
 /// Returns the question for a rollback that gives a service with data another image.

@@ -13,8 +13,8 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::Deployment;
-use crate::{ownership::is_tracked, rollout::StackChange, tree::resolve_links};
+use super::{Deployment, only_protects_data};
+use crate::{ownership::is_tracked, tree::resolve_links};
 
 impl Deployment {
     /// Returns the files that are not public, without links. `.env` counts even if nothing reads it, because applications do.
@@ -82,8 +82,7 @@ impl Deployment {
             Action::Create => true,
             // A newer skep alone updates its own stacks, and the pins of the others.
             Action::Update(_) => {
-                !OWN_STACKS.contains(&plan.stack.as_str())
-                    && StackChange::of_object(step).is_some_and(|one| !one.only_protects_data())
+                !OWN_STACKS.contains(&plan.stack.as_str()) && !only_protects_data(step)
             }
             Action::Keep | Action::Prune => false,
         };

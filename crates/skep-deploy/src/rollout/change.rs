@@ -2,11 +2,13 @@
 
 use skep_service::{
     Kind,
-    stack::{Action, Change, PUBLIC_LABEL, Plan, Step, TaskEffect},
-    storage::{BUILT_LABEL, SAVED_LABEL, UNPINNED_LABEL},
+    stack::{Action, Change, Plan, Step, TaskEffect},
 };
 
-use crate::backups::{EARLIER_IMAGE_SERVICE, IMAGE_SERVICE};
+use crate::{
+    backups::{EARLIER_IMAGE_SERVICE, IMAGE_SERVICE},
+    deployment::only_protects_data,
+};
 
 /// The fields of the scheduler and of the backup job that say which program runs, and in which image.
 const RELEASE_FIELDS: [&str; 7] = [
@@ -78,15 +80,8 @@ impl StackChange {
     }
 
     /// Returns whether it only gives a service the pins and labels that this release derives from its mounts.
-    pub(crate) fn only_protects_data(&self) -> bool {
-        let is_derived = |change: &Change| match change.field.strip_prefix("Labels.") {
-            Some(UNPINNED_LABEL) => change.new.is_some(),
-            Some(PUBLIC_LABEL) => change.old.is_none() && change.new == Some("false".into()),
-            Some(label) => [BUILT_LABEL, SAVED_LABEL].contains(&label),
-            None => change.is_pin(),
-        };
-        self.effect == TaskEffect::Keeps
-            && self.list_fields().is_some_and(|all| all.iter().all(is_derived))
+    pub(super) fn only_protects_data(&self) -> bool {
+        self.object.as_ref().is_some_and(only_protects_data)
     }
 
     /// Returns whether it removes the scripts of an earlier release from one of skep's own services.
