@@ -96,6 +96,9 @@ impl Deployment {
             // Removing the check would replace the tasks that have it.
             let has_check =
                 running.and_then(|one| one.rest.get("Healthcheck")).is_some_and(is_automatic);
+            // No node has the pins of this deployment yet, so any of them may get the service.
+            let wanted = wanted
+                .filter(|one| has_check || access.nodes.iter().any(|node| can_take(node, one)));
             match nodes.find(|node| wanted.is_none_or(|one| can_take(node, one))) {
                 None if is_unavailable && !has_check => {
                     service.spec["Labels"][UNCHECKED_LABEL] = "true".into();
