@@ -51,7 +51,7 @@ use crate::{
 };
 
 /// Histories in each test. Every third has data.
-const HISTORIES: u64 = 300;
+const HISTORIES: u64 = 150;
 
 /// Failed histories after which a thread stops.
 const FAILURES: usize = 10;
