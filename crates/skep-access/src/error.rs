@@ -321,6 +321,11 @@ impl ClusterError {
         Self::Guarded { reason: text.into().into(), fix: fix.into() }
     }
 
+    /// Returns a refusal whose fix is the advice of its reason.
+    pub fn refusal_for(Reason { text, advice }: Reason) -> Self {
+        Self::refusal(text, advice.map_or_else(|| "".into(), |advice| *advice))
+    }
+
     #[doc(hidden)]
     pub fn protected(cluster: &ClusterName) -> Self {
         Self::Protected { cluster: cluster.clone() }

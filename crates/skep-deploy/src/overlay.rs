@@ -69,7 +69,7 @@ pub async fn check_overlay(
     let timeout = scaled(if is_required { REQUIRED_TIMEOUT } else { OPTIONAL_TIMEOUT });
     match find_fault(access, &nodes, timeout, context).await {
         Ok(None) | Err(ClusterError::NoLogin { .. }) => {}
-        Ok(Some(reason)) if is_required => return Err(refuse_fault(reason)),
+        Ok(Some(reason)) if is_required => return Err(ClusterError::refusal_for(reason)),
         Ok(Some(reason)) => context.events.warn("", reason),
         Err(error) if error.is_cancelled() => return Err(error),
         Err(error) => context.events.warn("", format!("cannot check the overlay network: {error}")),
@@ -104,7 +104,7 @@ pub async fn configure_overlay(
     if nodes.len() > 1
         && let Some(reason) = find_fault(access, &nodes, scaled(REQUIRED_TIMEOUT), context).await?
     {
-        return Err(refuse_fault(reason));
+        return Err(ClusterError::refusal_for(reason));
     }
     Ok(())
 }
@@ -115,11 +115,6 @@ fn list_active(access: &SwarmAccess) -> Vec<&NodeEngine> {
         own.any(|node| node.state == NodeState::Ready && node.availability == Availability::Active)
     };
     access.reached.iter().filter(is_active).collect()
-}
-
-fn refuse_fault(reason: Reason) -> ClusterError {
-    let fix = reason.advice().unwrap_or_else(|| "".into());
-    ClusterError::refusal(reason.text, fix)
 }
 
 async fn find_fault(

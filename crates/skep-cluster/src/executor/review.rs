@@ -91,8 +91,7 @@ impl Review {
     }
 
     pub(crate) fn check_ownership(&self) -> Result<(), ClusterError> {
-        let Some(Reason { text, advice }) = self.refusal.clone() else { return Ok(()) };
-        Err(ClusterError::refusal(text, advice.map_or_else(|| "".into(), |advice| *advice)))
+        self.refusal.clone().map(ClusterError::refusal_for).map_or(Ok(()), Err)
     }
 }
 

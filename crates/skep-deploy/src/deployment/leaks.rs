@@ -65,7 +65,8 @@ impl Deployment {
     /// # Errors
     /// [`ClusterError::Guarded`].
     pub async fn refuse_leaks(&self, cancel: &CancellationToken) -> Result<(), ClusterError> {
-        self.list_leaks(cancel).await?.into_iter().next().map_or(Ok(()), |leak| Err(refuse(leak)))
+        let first = self.list_leaks(cancel).await?.into_iter().next();
+        first.map(ClusterError::refusal_for).map_or(Ok(()), Err)
     }
 
     /// Refuses a plan with a leak that changes services. Returns the leaks of any other plan.
@@ -91,10 +92,6 @@ impl Deployment {
         }
         self.list_leaks(cancel).await
     }
-}
-
-fn refuse(Reason { text, advice }: Reason) -> ClusterError {
-    ClusterError::refusal(text, advice.map_or_else(|| "".into(), |advice| *advice))
 }
 
 /// Records what a running stack leaks, for the cluster's check.

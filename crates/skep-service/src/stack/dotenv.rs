@@ -71,7 +71,6 @@ pub(super) fn read_variables(
                 outer.secrets.values.add_variable(name, value);
             }
             if !missing.is_empty() {
-                outer.secrets.incomplete_lines.borrow_mut().insert(place.clone());
                 warnings.push(format!(
                     "{place}: {name} refers to a variable that is not set; single quotes keep a `$`"
                 ));
@@ -92,11 +91,9 @@ pub(super) fn parse_values(
     let mut known = outer.values.clone();
     let mut values = Vec::new();
     for assignment in parse_assignments(text, start)? {
-        let mut missing = BTreeSet::new();
-        if let Some(value) = assignment.evaluate(&outer.with_values(&known), &mut missing)? {
-            if !missing.is_empty() {
-                outer.secrets.incomplete_lines.borrow_mut().insert(assignment.place.clone());
-            }
+        if let Some(value) =
+            assignment.evaluate(&outer.with_values(&known), &mut BTreeSet::new())?
+        {
             if !outer.values.contains_key(&assignment.name) {
                 known.insert(assignment.name.clone(), value.clone());
             }
@@ -143,6 +140,9 @@ impl Assignment {
             Some(template) => substitute_text(template, variables, missing).map(Some),
             None => variables.use_value(&self.name).map(|value| value.map(str::to_owned)),
         });
+        if !missing.is_empty() {
+            secrets.incomplete_lines.borrow_mut().insert(self.place.clone());
+        }
         let is_secret =
             secrets.decrypts(Path::new(&*self.place.file)) || secrets.values.has_place(&self.place);
         let describe = |error| match error {

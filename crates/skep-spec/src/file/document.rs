@@ -164,7 +164,7 @@ impl Document {
 fn remove_retired_keys(root: &mut DeTable<'_>, text: &str) -> Result<(), FileError> {
     for (key, accepted, advice) in RETIRED_KEYS {
         if root.remove(key).is_some_and(|value| text.get(value.span()) != Some(accepted)) {
-            return Err(FileError::Whole(format!("`{key}` is no longer a choice: {advice}")));
+            return Err(FileError::Whole(format!("`{key}` is retired: {advice}")));
         }
     }
     Ok(())

@@ -138,7 +138,7 @@ async fn errors_name_their_file() {
     let directory = tempfile::tempdir().unwrap();
     for (text, expected) in [
         ("title = 'lab'", "skep.toml: line 1, column 1"),
-        ("edition = 2028", "skep.toml: `edition` is no longer"),
+        ("edition = 2028", "skep.toml: `edition` is retired"),
         ("ca-certificates = ['root.pem']", "root.pem: "),
         ("machine = { script = 'setup.sh' }", "setup.sh: "),
         ("machine = { mounts = ['src:/src'] }", "directory src: "),
