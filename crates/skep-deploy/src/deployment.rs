@@ -305,9 +305,6 @@ impl Deployment {
         let mut workflow = self.workflow.clone();
         workflow.builds.retain(|name, _| names.contains(name));
         workflow.dependencies.clear();
-        // A restore must not stop halfway for what the backup's cluster has run all along.
-        workflow.leaks.clear();
-        workflow.secret_files.clear();
         let options = DeployOptions {
             prunes: false,
             detaches: true,

@@ -222,7 +222,6 @@ impl Rollout {
             record_rollback(cluster, &self.plan)?;
         } else {
             Box::pin(record_stack(cluster, checkout, &self.plan, cancel)).await?;
-            record_leaks(cluster, &self.plan.stack, &self.needs.leaks)?;
         }
         record_services(cluster, &self.deployment.project)?;
         skep_access::team::publish_state(cluster.home(), &cluster.record().name).await
@@ -339,6 +338,13 @@ impl Rollout {
         let tell = |step: &Step| observer(RolloutEvent::Object(step));
         if self.deployment.options.prunes {
             self.stacks.prune(&self.plan, tell, cancel).await?;
+        }
+        // Until now, the version with the earlier leaks could have returned.
+        if let Some(cluster) = self.access.cluster.as_ref().filter(|_| self.restores().is_none())
+            && record_leaks(cluster, &self.plan.stack, &self.needs.leaks)?
+        {
+            Box::pin(skep_access::team::publish_state(cluster.home(), &cluster.record().name))
+                .await?;
         }
         self.progress().is_pruned = true;
         self.stacks.remove_old_versions(&self.plan, tell, cancel).await?;

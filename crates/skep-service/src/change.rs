@@ -71,7 +71,8 @@ impl Change {
     }
 
     /// Conceals variables and arguments, because no rule can tell which of them are secret.
-    pub(crate) fn without_values(self) -> Self {
+    #[must_use]
+    pub fn without_values(self) -> Self {
         let field = self.field.strip_prefix("TaskTemplate.ContainerSpec.").unwrap_or_default();
         if VALUE_FIELDS.contains(&field) { self.conceal() } else { self }
     }

@@ -55,8 +55,18 @@ pub fn restore_data<'a>(
         for service in access.services().list(context.cancel).await? {
             missing.remove(&service.spec.name);
         }
-        let mut drafts = Vec::from_iter(stacks.iter().map(|stack| stack.to_draft_of(&missing)));
-        drafts.retain(|draft| !draft.project.services.is_empty());
+        let mut drafts = Vec::new();
+        for stack in stacks {
+            let draft = stack.to_draft_of(&missing);
+            if draft.project.services.is_empty() {
+                continue;
+            }
+            // The deployment of the draft would only refuse after the data is replaced.
+            if cluster.record().driver.is_public() {
+                Box::pin(stack.refuse_leaks(context.cancel)).await?;
+            }
+            drafts.push(draft);
+        }
         let restore = |loads_dumps| {
             Operation::RestoreData { restoration: restoration.clone(), loads_dumps }.into()
         };

@@ -45,10 +45,19 @@ impl Deployment {
         let mut leaks = [self.workflow.leaks.clone(), self.list_copied_secrets()?].concat();
         let secrets =
             self.list_secret_files().into_iter().filter(|(_, kind)| *kind == SecretKind::Secret);
-        let each = secrets.map(|(path, _)| async move {
-            is_tracked(&path, cancel).await.then(|| path.display().to_string())
-        });
-        let tracked = Vec::from_iter(join_all(Vec::from_iter(each)).await.into_iter().flatten());
+        let each = secrets.map(|(path, _)| async move { (is_tracked(&path, cancel).await, path) });
+        let mut tracked = Vec::new();
+        for (answer, path) in join_all(Vec::from_iter(each)).await {
+            let path = path.display().to_string();
+            match answer {
+                Ok(is_tracked) => tracked.extend(is_tracked.then_some(path)),
+                Err(_) if cancel.is_cancelled() => return Err(ClusterError::Cancelled),
+                Err(error) => leaks.push(Reason::new(
+                    format!("cannot check whether git tracks the secret {path}: {error}"),
+                    "make `git status` work in that directory, or keep the file outside of the repository".into(),
+                )),
+            }
+        }
         if !tracked.is_empty() {
             let fix = format!(
                 "run `git rm --cached` for each file and add it to .gitignore, or encrypt it (secrets.md); replace the secrets \
@@ -94,17 +103,22 @@ impl Deployment {
     }
 }
 
-/// Records what a running stack leaks, for the cluster's check.
+/// Records what a running stack leaks, for the cluster's check. Returns whether that has changed.
 ///
 /// # Errors
 /// [`ClusterError::Store`].
-pub fn record_leaks(cluster: &Cluster, stack: &str, leaks: &[Reason]) -> Result<(), ClusterError> {
+pub fn record_leaks(
+    cluster: &Cluster,
+    stack: &str,
+    leaks: &[Reason],
+) -> Result<bool, ClusterError> {
     let mark = marks::leaks(cluster.home(), &cluster.record().name);
     let mut recorded = mark.get()?.unwrap_or_default();
     let texts = Vec::from_iter(leaks.iter().map(|leak| leak.text.clone()));
-    if recorded.stacks.remove(stack).unwrap_or_default() != texts {
+    let has_changed = recorded.stacks.remove(stack).unwrap_or_default() != texts;
+    if has_changed {
         recorded.stacks.extend((!texts.is_empty()).then(|| (stack.to_owned(), texts)));
         mark.set(recorded)?;
     }
-    Ok(())
+    Ok(has_changed)
 }

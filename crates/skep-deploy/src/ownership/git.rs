@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use skep_context::scaled;
-use skep_process::Program;
+use skep_process::{ProcessError, Program};
 use tokio_util::sync::CancellationToken;
 
 use super::{Checkout, Owner};
@@ -48,28 +48,32 @@ pub(super) enum Position {
     Unknown,
 }
 
-/// Returns the output of git in a directory, if it succeeds.
-async fn run_git(directory: &Path, args: &[&str], cancel: &CancellationToken) -> Option<String> {
+/// Returns git for a directory.
+fn prepare_git(directory: &Path) -> Program {
     let git = Program::new("git").directory(directory).deadline(scaled(GIT_TIMEOUT));
     // In a hook, these name the repository that runs it.
     let inherited = ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"];
     let git = inherited.into_iter().fold(git, Program::env_remove);
     // Nothing is written or fetched.
-    let git = git.env("GIT_OPTIONAL_LOCKS", "0").args(["-c", "protocol.allow=never"]);
-    Some(git.args(args).run(cancel).await.ok()?.text())
+    git.env("GIT_OPTIONAL_LOCKS", "0").args(["-c", "protocol.allow=never"])
 }
 
-/// Returns whether a repository has a file in its index.
-pub(crate) async fn is_tracked(path: &Path, cancel: &CancellationToken) -> bool {
-    let Some((directory, name)) = path.parent().zip(path.file_name()) else { return false };
-    let args =
-        ["--literal-pathspecs", "ls-files", "--error-unmatch", "--", &name.to_string_lossy()];
-    run_git(directory, &args, cancel).await.is_some()
+/// Returns whether a repository has a file in its index. Only a file below a `.git` needs an answer from git.
+pub(crate) async fn is_tracked(
+    path: &Path,
+    cancel: &CancellationToken,
+) -> Result<bool, ProcessError> {
+    let top = path.ancestors().skip(1).find(|directory| directory.join(".git").exists());
+    let Some(top) = top else { return Ok(false) };
+    let list = prepare_git(top).args(["--literal-pathspecs", "ls-files", "--"]).arg(path);
+    Ok(!list.run(cancel).await?.stdout.is_empty())
 }
 
 impl Checkout {
+    /// Returns the output of git, if it succeeds.
     async fn run_git(&self, args: &[&str], cancel: &CancellationToken) -> Option<String> {
-        run_git(self.path.parent()?, args, cancel).await
+        // Callers report a checkout without an answer as unknown, never as their own.
+        Some(prepare_git(self.path.parent()?).args(args).run(cancel).await.ok()?.text())
     }
 
     pub(super) async fn read_repository(&self, cancel: &CancellationToken) -> Option<Repository> {
@@ -166,4 +170,30 @@ pub(super) fn normalize_url(url: &str) -> String {
     let place = url.split_once("://").map_or(url, |(_, rest)| rest);
     let place = place.rsplit_once('@').map_or(place, |(_, rest)| rest).trim_end_matches('/');
     place.strip_suffix(".git").unwrap_or(place).replacen(':', "/", 1).to_lowercase()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_repository_that_git_cannot_read_is_not_empty() {
+        let cancel = &CancellationToken::new();
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path().canonicalize().unwrap();
+        let [tracked, other] = ["a*", "ab"].map(|name| root.join(name));
+        for path in [&tracked, &other] {
+            fs::write(path, "secret").unwrap();
+        }
+        assert!(!is_tracked(&tracked, cancel).await.unwrap());
+        for args in [&["init"][..], &["--literal-pathspecs", "add", "a*"]] {
+            prepare_git(&root).args(args).run(cancel).await.unwrap();
+        }
+        assert!(is_tracked(&tracked, cancel).await.unwrap());
+        assert!(!is_tracked(&other, cancel).await.unwrap());
+        fs::write(root.join(".git/index"), "damaged").unwrap();
+        is_tracked(&other, cancel).await.unwrap_err();
+    }
 }

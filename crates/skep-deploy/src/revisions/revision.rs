@@ -59,7 +59,9 @@ impl Revision {
             match step.action.clone() {
                 Action::Create => Some(ServiceChange::Create { service }),
                 Action::Update(all) => {
-                    let fields = all.into_iter().map(|one| (one.field, one.old, one.new)).collect();
+                    // The history must not show the values of a plan that the user has asked to see once.
+                    let concealed = all.into_iter().map(Change::without_values);
+                    let fields = concealed.map(|one| (one.field, one.old, one.new)).collect();
                     Some(ServiceChange::Update { service, fields })
                 }
                 Action::Prune => Some(ServiceChange::Remove { service }),

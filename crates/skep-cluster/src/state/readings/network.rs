@@ -133,11 +133,14 @@ fn judge_exposure(
         let fix = "give the service `x-skep-public: true` to keep its ports open, or `x-skep-public: false` to close them";
         all.push(judge(Kind::Firewall, text, fix));
     }
-    // The next deployment reports a damaged mark.
-    let mut leaks =
-        marks::leaks(cluster.home(), &record.name).get().ok().flatten().unwrap_or_default();
-    leaks.stacks.retain(|stack, _| state.services().iter().any(|one| one.stack == *stack));
-    let leaks = Vec::from_iter(BTreeSet::from_iter(leaks.stacks.into_values().flatten()));
+    let leaks = match marks::leaks(cluster.home(), &record.name).get() {
+        Ok(recorded) => {
+            let mut stacks = recorded.unwrap_or_default().stacks;
+            stacks.retain(|stack, _| state.services().iter().any(|one| one.stack == *stack));
+            Vec::from_iter(BTreeSet::from_iter(stacks.into_values().flatten()))
+        }
+        Err(error) => vec![format!("unknown: {error}")],
+    };
     if !leaks.is_empty() {
         all.push(Reading::new(
             Kind::Leaks,
