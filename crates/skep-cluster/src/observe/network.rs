@@ -123,7 +123,7 @@ impl<'a> NetworkComparison<'a> {
     fn is_upkeep(&self, settings: &NetworkSettings) -> bool {
         let had_open_stacks = settings.open_stacks != self.current.open_stacks;
         self.keys.firewall.is_none()
-            && (self.current.keys.firewall.is_none() || had_open_stacks)
+            && self.current.keys.firewall.is_none_or(|is_on| is_on && had_open_stacks)
             && NetworkKeys { firewall: Some(true), ..self.current.keys } == settings.keys
             && !self.has_newcomers()
     }

@@ -60,7 +60,17 @@ impl Deployment {
             {
                 continue;
             }
-            if inside.is_none() && self.is_copied(project, &path, record, current, cancel).await {
+            let is_copied = match inside {
+                Some(_) => Some(false),
+                None => self.is_copied(project, &path, record, current, cancel).await,
+            };
+            if is_copied.is_none() {
+                needs.unanswered.push(format!(
+                    "a node that does not answer may have {}, and no `copy-binds` says whether tasks get a copy",
+                    path.display()
+                ));
+            }
+            if is_copied == Some(true) {
                 check_copyable(project, &path)?;
                 let copy = BindCopy::read(&path, &self.workflow.directory).await?;
                 replace_source(project, &path, &copy.path());
@@ -86,7 +96,7 @@ impl Deployment {
         if unmounted.is_empty() { Ok(needs) } else { Err(self.refuse_binds(&unmounted, record)) }
     }
 
-    /// Returns whether the nodes get a copy of a path that no mount has.
+    /// Returns whether the nodes get a copy of a path that no mount has; `None` if that depends on a silent machine.
     async fn is_copied(
         &self,
         project: &Project,
@@ -94,17 +104,17 @@ impl Deployment {
         record: &ClusterRecord,
         current: Option<&Current<'_>>,
         cancel: &CancellationToken,
-    ) -> bool {
-        if let Some(is_copied) = self.options.copies_binds {
-            return is_copied;
+    ) -> Option<bool> {
+        if self.options.copies_binds.is_some() {
+            return self.options.copies_binds;
         }
         // The refusal of a writable bind then suggests a mount.
         if self.outlook.runs_scripts
             || record.driver.can_mount() && check_copyable(project, path).is_err()
         {
-            return false;
+            return Some(false);
         }
-        let Some(current) = current else { return check_copyable(project, path).is_ok() };
+        let Some(current) = current else { return Some(check_copyable(project, path).is_ok()) };
         // A running service keeps what it binds, whichever nodes answer.
         for service in &project.services {
             let running = current
@@ -115,13 +125,19 @@ impl Deployment {
             {
                 let mut mounts = running.iter().flat_map(|one| one.mounts());
                 match mounts.find(|mount| mount.target == wanted.target) {
-                    Some(mount) if mount.source == wanted.source => return false,
-                    Some(mount) if is_bind_copy(mount.source) => return true,
+                    Some(mount) if mount.source == wanted.source => return Some(false),
+                    Some(mount) if is_bind_copy(mount.source) => return Some(true),
                     _ => {}
                 }
             }
         }
-        find_on_nodes(path, current.access, cancel).await != Some(true)
+        let access = current.access;
+        // A node that has joined without skep never answers.
+        let is_foreign =
+            |node| access.cluster.as_ref().is_some_and(|one| one.machine_of(node).is_none());
+        let unreached = access.list_unreached();
+        let is_final = !unreached.is_empty() && unreached.into_iter().all(is_foreign);
+        find_on_nodes(path, access, cancel).await.map(|exists| !exists).or(is_final.then_some(true))
     }
 
     fn refuse_binds(&self, paths: &[PathBuf], record: &ClusterRecord) -> ClusterError {
@@ -130,8 +146,7 @@ impl Deployment {
         let text =
             format!("stack {stack} binds paths that only this host has: {}", listed.join(", "));
         if !record.driver.can_mount() {
-            let fix =
-                format!("delete `copy-binds = false` from [stack.{stack}] in the cluster file");
+            let fix = format!("set `copy-binds = true` in [stack.{stack}] of the cluster file");
             return ClusterError::refusal(text, fix);
         }
         let mounts = suggest_mounts(stack, &self.workflow.directory, paths);
