@@ -48,7 +48,7 @@ pub use self::{
 pub use self::{
     entrances::{EntranceState, inspect_entrances, list_spare_entrances},
     image::find_newer_image,
-    requests::{RouteAnswer, RouteOutcome, await_routes, request_routes},
+    requests::{RouteAnswer, RouteOutcome, request_routes},
 };
 
 /// Where the proxy has its volume.

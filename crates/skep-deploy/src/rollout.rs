@@ -7,6 +7,7 @@
 //!
 //! Images are named by their content, so the phases after a build are only known once it has run.
 
+mod answers;
 mod attempt;
 mod change;
 mod routes;
@@ -37,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 pub use self::attempt::WayBack;
-pub use self::change::StackChange;
+pub use self::{answers::await_routes, change::StackChange};
 use crate::{
     alerts::ALERTS_STACK,
     backups::BACKUP_STACK,

@@ -2,7 +2,7 @@
 //! alone, so that one that is down does not block them. Also requests the host names at the end of a change.
 
 use skep_access::{ClusterError, team};
-use skep_deploy::proxy::{RouteUpdate, await_routes};
+use skep_deploy::{proxy::RouteUpdate, rollout::await_routes};
 use skep_service::{Services, routes::Route, stack::Project};
 
 use super::{Executor, HeldLocks, data_review::removes_service};

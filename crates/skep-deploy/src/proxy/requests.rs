@@ -212,19 +212,6 @@ async fn request_services(
     Ok(answers)
 }
 
-/// Waits until the proxy reaches a task for each host name of `routes`, and returns the services for which it has not within
-/// the context's timeout. Warns of server errors, and of requests that could not be sent. Does nothing without a proxy.
-///
-/// # Errors
-/// [`ClusterError::Proxy`] if the proxy lacks a route; as [`request_routes`].
-pub async fn await_routes(
-    access: &SwarmAccess,
-    routes: &[Route],
-    context: Context<'_>,
-) -> Result<Vec<Shortfall>, ClusterError> {
-    Ok(await_answers(access, routes, &BTreeSet::new(), true, context).await?.unreached)
-}
-
 /// The result of the requests for several routes.
 #[derive(Debug, Default)]
 pub(crate) struct Reachability {
@@ -233,21 +220,16 @@ pub(crate) struct Reachability {
     pub(crate) has_gaps: bool,
 }
 
-/// As [`await_routes`]. The proxy only needs to have the routes if they `are_public`. A server error is a failure of
-/// the services that `have_answered` without one before.
-pub(crate) async fn await_answers(
+/// Repeats the requests that have failed, and judges the last `answers`. A server error is a failure of the services that
+/// `have_answered` without one before.
+pub(crate) async fn settle_answers(
     access: &SwarmAccess,
-    routes: &[Route],
+    mut answers: Vec<RouteAnswer>,
     have_answered: &BTreeSet<String>,
-    are_public: bool,
+    deadline: Instant,
     context: Context<'_>,
 ) -> Result<Reachability, ClusterError> {
-    if routes.is_empty() {
-        return Ok(Reachability::default());
-    }
-    let deadline = context.deadline();
     let client = access.services();
-    let mut answers = Box::pin(request_once(access, routes, are_public, context.cancel)).await?;
     Box::pin(repeat_failures(access, &mut answers, have_answered, deadline, context)).await?;
     let mut broken: Vec<Shortfall> = Vec::new();
     let mut unrouted = Vec::new();
@@ -288,7 +270,7 @@ pub(crate) async fn await_answers(
 }
 
 /// Requests each host name of `routes` once, if the swarm has a proxy.
-async fn request_once(
+pub(crate) async fn request_once(
     access: &SwarmAccess,
     routes: &[Route],
     are_public: bool,

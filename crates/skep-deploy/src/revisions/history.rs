@@ -75,6 +75,12 @@ impl History {
         self.revisions.last().is_none_or(|one| one.is_good() || one.returned_to.is_some())
     }
 
+    /// Returns the services that have to answer again before the stack counts as working.
+    pub(crate) fn list_expected_answers(&self) -> BTreeSet<String> {
+        let newest = self.revisions.last().filter(|_| !self.is_settled());
+        newest.map(|one| one.answering.clone()).unwrap_or_default()
+    }
+
     /// Returns whether the `running` services are a version of their own, such as one that `docker` has deployed. The
     /// remains of a failed deployment are not.
     pub(crate) fn lacks(&self, running: &Release) -> bool {

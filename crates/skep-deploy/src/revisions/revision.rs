@@ -1,6 +1,9 @@
 //! One deployment in the history of a stack. The JSON of these types is a stored format.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    collections::BTreeSet,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -39,6 +42,9 @@ pub struct Revision {
     pub restores: Option<u32>,
     /// For a failed deployment, the revision to which the stack has returned automatically.
     pub returned_to: Option<u32>,
+    /// The services whose host names answered without a server error before it, or before the failures that it follows.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) answering: BTreeSet<String>,
     changes: Vec<ServiceChange>,
     pub(crate) release: Release,
 }
@@ -77,6 +83,7 @@ impl Revision {
             outcome: Outcome::Unconfirmed,
             restores: None,
             returned_to: None,
+            answering: BTreeSet::new(),
             changes: steps.iter().filter_map(describe).collect(),
             release,
         }

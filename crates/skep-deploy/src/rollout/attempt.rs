@@ -134,6 +134,8 @@ impl Rollout {
 
         let release = running.after(plan, deployment.workflow(), options.prunes);
         let mut revision = Revision::new(release, &self.list_service_changes(), now);
+        let answering = &unreached.answering | &history.list_expected_answers();
+        revision.answering.clone_from(&answering);
         revision.deployer = access.cluster.as_ref().map(name_deployer);
         if let Some(restored) = deployment.restoration.as_ref().map(|one| &one.revision) {
             revision.restores = Some(restored.number);
@@ -153,8 +155,7 @@ impl Rollout {
         let last_good = history.find_last_good().cloned();
         let number = history.push(revision);
         // The way back is known from here on, even if the managers' disks are full.
-        self.progress().attempt =
-            Some(Attempt { number, jobs, last_good, unhealthy, answering: unreached.answering });
+        self.progress().attempt = Some(Attempt { number, jobs, last_good, unhealthy, answering });
         storage::write_history(access, history, cancel).await
     }
 

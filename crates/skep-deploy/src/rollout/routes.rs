@@ -6,14 +6,10 @@ use skep_access::ClusterError;
 use skep_context::Context;
 use skep_service::routes::Route;
 
-use super::Rollout;
+use super::{Rollout, answers::await_answers};
 use crate::{
     deployment::Deployment,
-    proxy::{
-        RouteUpdate,
-        requests::{Reachability, await_answers},
-        services::list_routes,
-    },
+    proxy::{RouteUpdate, requests::Reachability, services::list_routes},
 };
 
 impl Rollout {

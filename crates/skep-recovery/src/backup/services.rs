@@ -8,7 +8,7 @@ use std::{
 
 use skep_access::{ClusterError, connect::nodes::SwarmAccess};
 use skep_context::{Context, Polled, poll_for};
-use skep_deploy::proxy::await_routes;
+use skep_deploy::rollout::await_routes;
 use skep_service::{
     api::{Container, RestartCondition, Service},
     health::Trouble,
