@@ -18,6 +18,7 @@ mod names;
 mod oci_index;
 mod program;
 mod prune;
+mod pullable;
 pub mod push;
 mod reading;
 mod recipient;
@@ -51,15 +52,18 @@ pub(crate) use self::{
     found::FoundImage,
     names::{can_run, is_same as is_same_architecture},
     prune::list_needed_images,
+    pullable::{find_puller, is_in_registry, spread_private_images},
     transfer::connect_to_host,
 };
 pub use self::{
     listing::{list, list_with_keys},
     program::of_program,
     prune::prune,
+    pullable::check_pullable,
     refusals::{check_name, check_prune, check_removal},
     services::{
-        ImageCopy, copy_for_services, copy_image, plan_copies_for_drain, plan_copies_for_services,
+        ImageCopy, check_pulls_for_drain, copy_for_services, copy_image, plan_copies_for_drain,
+        plan_copies_for_services,
     },
     source::{HostImage, ImageSource, open},
     transfer::{ImageTransfer, prefer_later_builds},

@@ -32,7 +32,7 @@ use skep_service::{
     routes::PROXY_STACK,
     schedule::SCHEDULER_STACK,
     spec::ServiceUpdate,
-    stack::{Action, Condition, Plan, StackError, Stacks, Step},
+    stack::{Action, Condition, NAMESPACE_LABEL, Plan, StackError, Stacks, Step},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -47,7 +47,7 @@ use crate::{
         remove_expired_images,
     },
     earlier_releases::exclude_earlier_releases,
-    images::{ImageSource, ImageTransfer},
+    images::{ImageSource, ImageTransfer, spread_private_images},
     ownership::{record_rollback, record_services, record_stack},
 };
 
@@ -289,7 +289,7 @@ impl Rollout {
         Ok(())
     }
 
-    /// Waits until the applied services run.
+    /// Waits until the applied services run. The other nodes then get their private images.
     ///
     /// # Errors
     /// [`ClusterError::SeveralNotConverged`], also for one service; [`ClusterError::Service`].
@@ -303,7 +303,14 @@ impl Rollout {
         let broken =
             Box::pin(self.stacks.services().converge_until(&unsettled, &is_fatal, waiting)).await?;
         self.progress().updated.retain(|name| broken.iter().all(|one| one.service != *name));
-        self.note_broken(broken)
+        self.note_broken(broken)?;
+        let logins = &self.deployment.options.credentials;
+        if !logins.is_empty() && !self.deployment.options.detaches {
+            let mut services = self.stacks.services().list(context.cancel).await?;
+            services.retain(|one| one.spec.labels.get(NAMESPACE_LABEL) == Some(&self.plan.stack));
+            Box::pin(spread_private_images(&self.access, services, logins, waiting)).await;
+        }
+        Ok(())
     }
 
     /// Returns whether the rollout waits for a service. It does not if the service would stay down in any version.

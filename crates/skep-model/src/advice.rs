@@ -55,6 +55,9 @@ pub enum Advice {
         port: Port,
     },
 
+    /// Log in to the registry of an image, and pull the image on all machines.
+    PullImage(String),
+
     /// List the machines.
     ListMachines,
     /// Choose another name, or remove the machine of a cluster that has it.

@@ -526,7 +526,7 @@ fn is_timeout(error: &EngineError) -> bool {
 }
 
 /// The registry's message, if the registry rejected the request, and whether credentials may help.
-fn registry_refusal(error: &EngineError) -> Option<(String, bool)> {
+pub(crate) fn registry_refusal(error: &EngineError) -> Option<(String, bool)> {
     let (status, message) = error.api()?;
     let denied = matches!(status, 401 | 403);
     // Other 404 responses come from an engine without this endpoint. All other errors between the

@@ -25,6 +25,7 @@ mod interpolate;
 mod last_wins;
 mod leaks;
 mod loader;
+mod logins;
 mod merge;
 mod mounts;
 mod normalize;
@@ -66,6 +67,7 @@ pub use dotenv::collect_variables;
 pub use fault::{Fault, Obstacle, Place, StackError};
 pub use leaks::PUBLIC_FILES_KEY;
 pub use loader::ComposeFile;
+pub use logins::ANONYMOUS_AUTH;
 pub use objects::{Data, Network, Object, Volume};
 pub use options::{LoadOptions, Rules, Unsupported};
 pub use plan::{Action, LocalImage, Plan, ResolveImage, Step, TaskEffect};
@@ -79,11 +81,9 @@ pub use workflow::{
 
 use std::collections::{BTreeMap, HashMap};
 
-use secrecy::SecretString;
-use serde_json::Value;
 use skep_engine::Engine;
 
-use crate::{Services, api::Id, spec::image};
+use crate::{Services, api::Id};
 
 #[doc(hidden)]
 #[deprecated(note = "use `ComposeFile`")]
@@ -97,8 +97,7 @@ pub type Wanted = StackService;
 #[derive(Debug, Clone)]
 pub struct Stacks {
     services: Services,
-    /// Clients with credentials, by the registry's host.
-    registries: BTreeMap<String, Services>,
+    logins: logins::Logins,
     /// Whether obsolete services may be removed before others are created.
     prunes: bool,
     /// Whether plans have the values of variables and arguments.
@@ -112,7 +111,7 @@ impl Stacks {
     pub fn new(engine: &Engine) -> Self {
         Self {
             services: Services::new(engine),
-            registries: BTreeMap::new(),
+            logins: logins::Logins::default(),
             prunes: false,
             shows_values: false,
             local_images: BTreeMap::new(),
@@ -153,22 +152,6 @@ impl Stacks {
         let mut stacks = self.clone();
         stacks.services.engine = self.services.engine.observed(observation);
         stacks
-    }
-
-    /// Adds credentials for one registry. They are used to look up its images, and sent to the
-    /// nodes that pull them. `auth` is a value of the API's `X-Registry-Auth`.
-    #[must_use]
-    pub fn with_registry_auth(mut self, registry: &str, auth: &SecretString) -> Self {
-        let engine = self.services.engine().with_registry_auth(auth);
-        self.registries.insert(registry.to_owned(), Services::new(&engine));
-        self
-    }
-
-    /// The engine with the credentials that the image of a `ServiceSpec` needs.
-    fn services_for(&self, spec: &Value) -> &Services {
-        let image = spec.pointer("/TaskTemplate/ContainerSpec/Image").and_then(Value::as_str);
-        let registry = image.map(image::registry);
-        registry.and_then(|host| self.registries.get(host)).unwrap_or(&self.services)
     }
 }
 #[doc(hidden)]

@@ -197,6 +197,7 @@ pub fn advice_phrase(advice: &Advice, persona: Persona, flags: &Flags) -> (&'sta
                 ),
             )
         }
+        Advice::PullImage(image) => (": ", format!("run `docker login` if the image is private, and then `skep image pull {image}`")),
         Advice::ListMachines => (": ", format!("`{machine} ls` lists the machines")),
         Advice::OtherMachine(cluster, name) => {
             let own = match persona {

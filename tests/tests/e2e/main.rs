@@ -177,6 +177,7 @@ fn main() -> ExitCode {
         no_dump_and_no_failed_restore_costs_data,
         a_restored_copy_reaches_nothing_outside,
         edits_cost_no_data,
+        private_images_outlast_their_login,
         debian_12_gets_its_engine,
         distant_hosts_get_each_layer_once,
         the_site_outlasts_each_of_three_entrances,

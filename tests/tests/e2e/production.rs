@@ -51,6 +51,7 @@ const DUMP_COMMANDS: &str = include_str!("../../fixtures/sessions/dump-commands.
 const RENAMED: &str = include_str!("../../fixtures/sessions/example-renamed.md");
 const EDITS: &str = include_str!("../../fixtures/sessions/edits.md");
 const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
+const LOGINS: &str = include_str!("../../fixtures/sessions/logins.md");
 const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
 const CHANGEOVER: &str = include_str!("../../fixtures/sessions/changeover.md");
 const NODE_PROGRAM: &str = include_str!("../../fixtures/sessions/node-program.md");
@@ -239,6 +240,12 @@ pub(crate) fn edits_cost_no_data() {
         give_web3_containerds_store(lab);
         [EDITS, TAGS].iter().for_each(|text| as_ann.follow(text));
     });
+}
+
+pub(crate) fn private_images_outlast_their_login() {
+    REGISTRY.import();
+    let registry = TAGS.split_once("\n## ").unwrap().0;
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(&format!("{registry}\n{LOGINS}")));
 }
 
 pub(crate) fn debian_12_gets_its_engine() {

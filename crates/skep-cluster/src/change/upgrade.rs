@@ -10,7 +10,7 @@ use skep_access::{
     Cluster, ClusterError, engine_versions::EngineVersions, state::survey::survey_once_led,
 };
 use skep_context::Context;
-use skep_deploy::images::plan_copies_for_drain;
+use skep_deploy::images::{check_pulls_for_drain, plan_copies_for_drain};
 use skep_lifecycle::{
     snapshots::{
         check_driver,
@@ -73,6 +73,9 @@ async fn plan_phases(
         engines
             .extend(cluster.record().driver.features().makes_machines.then_some(upgrade.to.engine));
         let node = Vec::from_iter(survey.node_of(&upgrade.machine).map(|node| node.id.clone()));
+        if !node.is_empty() {
+            Box::pin(check_pulls_for_drain(cluster, &node, context)).await?;
+        }
         for copy in plan_copies_for_drain(cluster, &node, context).await? {
             copies.insert(copy.image.clone(), Operation::copy_image(copy, false));
         }

@@ -7,7 +7,7 @@ use skep_context::Context;
 use skep_data::volumes::{
     ArchiveKind, Volume, VolumeFiles, VolumePlace, plan_moves, refuse_backup,
 };
-use skep_deploy::images::plan_copies_for_drain;
+use skep_deploy::images::{check_pullable, plan_copies_for_drain};
 use skep_swarm::NodeId;
 
 use super::planned::Change;
@@ -123,6 +123,12 @@ fn move_selected<'a>(
 ) -> Change<'a, ()> {
     Change::new(Executor::of_access(access, context), move || async move {
         let moves = plan_moves(access, leaving, single, context.cancel).await?;
+        for one in &moves {
+            let taker = access.find_node(&one.to)?;
+            for service in &one.group.services {
+                Box::pin(check_pullable(service, &[taker], context.cancel)).await?;
+            }
+        }
         let sources: Vec<_> = moves
             .iter()
             .filter_map(|one| Some(access.find_node(&one.from).ok()?.id.clone()))

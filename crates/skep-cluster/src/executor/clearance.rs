@@ -5,7 +5,7 @@ use std::{sync::atomic::Ordering, time::Duration};
 use skep_access::{Cluster, ClusterError, store::locks};
 use skep_context::{Context, scaled};
 use skep_data::volumes::{plan_protection, protect_ending_tasks};
-use skep_deploy::images::plan_copies_for_drain;
+use skep_deploy::images::{check_pulls_for_drain, plan_copies_for_drain};
 use skep_lifecycle::{
     guard::{GuardApproval, Loss, guard, guard_demotion, membership},
     machines::switch_all::StandbyMode,
@@ -104,6 +104,9 @@ impl Executor<'_> {
         }
         // A machine that stops or is removed goes in any case, but a drain can wait until its images are copied.
         let is_optional = force || matches!(risk, Risk::Loss { .. });
+        if !is_optional && !drained.is_empty() {
+            Box::pin(check_pulls_for_drain(&cluster, &drained, context)).await?;
+        }
         let copies = match plan_copies_for_drain(&cluster, &drained, context).await {
             Err(error) if is_optional && !error.is_cancelled() => {
                 let text = format!("tasks may not find their images on other nodes: {error}");

@@ -1,10 +1,7 @@
 //! Decides which image a name means now: a build's, that of the cluster's registry, or the newest that this host or a node
 //! has. Images that nodes have pulled are left to their registry.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use serde_json::Value;
@@ -12,8 +9,7 @@ use skep_access::{
     ClusterError,
     connect::nodes::{NodeAnswers, NodeEngine, SilentNode, SwarmAccess},
 };
-use skep_context::scaled;
-use skep_engine::{Engine, EngineError};
+use skep_engine::Engine;
 use skep_machine::HostEngine;
 use skep_node::EMPTY_IMAGE;
 use skep_service::{
@@ -29,11 +25,8 @@ use super::{
     processors::{can_run_on, check_architecture},
 };
 use crate::images::{
-    FoundImage, ImageSource, ImageTransfer, connect_to_host, is_same_architecture,
+    FoundImage, ImageSource, ImageTransfer, connect_to_host, find_puller, is_same_architecture,
 };
-
-/// A registry that takes longer counts as one without the image.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the name of an image means.
 #[derive(Clone)]
@@ -209,16 +202,9 @@ impl Deployment {
         if copies.iter().all(|one| one.is_published.is_some()) {
             return Ok(false);
         }
-        let mut manager = access.manager.with_deadline(scaled(REGISTRY_TIMEOUT));
-        if let Some(credentials) = self.options.credentials.get(registry(name)) {
-            manager = manager.with_registry_auth(credentials);
-        }
-        match manager.get_json::<Value>(&format!("/distribution/{name}/json"), &[], cancel).await {
-            Ok(_) => Ok(true),
-            // The nodes cannot pull it either, so they depend on the copies.
-            Err(EngineError::Api { .. } | EngineError::Deadline { .. }) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        // If the manager does not find the image, the nodes cannot pull it either, so they depend on the copies.
+        let login = self.options.credentials.get(registry(name));
+        Ok(find_puller(&access.manager, name, login, cancel).await?.is_some())
     }
 }
 

@@ -1,24 +1,18 @@
 //! Pulls an image before its service is created, because only an engine that has an image tells which volumes it declares.
 
-use std::time::Duration;
-
-use serde_json::Value;
+use secrecy::SecretString;
 use skep_access::ClusterError;
-use skep_context::{Context, scaled};
-use skep_engine::{Engine, EngineError};
+use skep_context::Context;
+use skep_engine::Engine;
 use skep_service::{
     api::{Service, ServiceSpec},
     pins::VolumeGroup,
     spec::image::{registry, with_tag},
     stack::NO_REGISTRY,
 };
-use tokio_util::sync::CancellationToken;
 
 use super::{Current, Deployment};
-use crate::images::FoundImage;
-
-/// A registry that takes longer counts as one without the image.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::images::{FoundImage, find_puller};
 
 /// The pull of an image on the node that is most likely to run it.
 #[derive(Debug, Clone)]
@@ -26,6 +20,7 @@ pub struct ImagePull {
     image: String,
     node: String,
     engine: Engine,
+    login: Option<SecretString>,
 }
 
 impl Deployment {
@@ -47,13 +42,11 @@ impl Deployment {
         let chosen = || Some(&group.choose_node(&access.nodes, &current.tasks)?.id);
         let id = running.map(|task| &task.node_id).or_else(chosen);
         let node = access.reached.iter().min_by_key(|node| Some(&node.id) != id)?;
-        let engine = match self.options.credentials.get(registry(&image)) {
-            Some(credentials) => node.engine.with_registry_auth(credentials),
-            // The credentials of a single service are in the client of its manager.
-            None if access.manager.has_registry_auth() => access.manager.clone(),
-            None => node.engine.clone(),
-        };
-        Some(ImagePull { image, node: node.name.clone(), engine })
+        let login = self.options.credentials.get(registry(&image)).cloned();
+        // The credentials of a single service are in the client of its manager.
+        let engine =
+            if access.manager.has_registry_auth() { &access.manager } else { &node.engine };
+        Some(ImagePull { image, node: node.name.clone(), engine: engine.clone(), login })
     }
 }
 
@@ -68,27 +61,13 @@ impl ImagePull {
     }
 
     async fn run(&self, Context { events, cancel, .. }: Context<'_>) -> Result<bool, ClusterError> {
-        let Self { image, node, engine } = self;
-        if !is_in_registry(engine, image, cancel).await? {
+        let Self { image, node, engine, login } = self;
+        let Some(engine) = &find_puller(engine, image, login.as_ref(), cancel).await? else {
             return Ok(false);
-        }
+        };
         let step = events.step(node, format!("pulling {image}"));
         step.end_with(engine.pull_image(image, cancel).await.map_err(ClusterError::from))?;
         let found = FoundImage::find(engine, image, cancel).await?;
         Ok(found.is_some_and(|image| !image.volumes.is_empty()))
-    }
-}
-
-/// Returns whether an engine finds an image in its registry, without a login.
-pub(super) async fn is_in_registry(
-    engine: &Engine,
-    image: &str,
-    cancel: &CancellationToken,
-) -> Result<bool, ClusterError> {
-    let path = format!("/distribution/{image}/json");
-    match engine.with_deadline(scaled(REGISTRY_TIMEOUT)).get_json::<Value>(&path, &[], cancel).await
-    {
-        Err(EngineError::Api { .. } | EngineError::Deadline { .. }) => Ok(false),
-        found => Ok(found.map(|_| true)?),
     }
 }

@@ -19,9 +19,9 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Deployment, bind_copies, pulls::is_in_registry};
+use super::{Deployment, bind_copies};
 use crate::{
-    images::FoundImage,
+    images::{FoundImage, is_in_registry},
     proxy::services::NETWORK,
     revisions::{History, ObservedStack, Revision, storage},
 };

@@ -3,22 +3,27 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::try_join_all;
 use skep_access::{
     Cluster, ClusterError,
-    connect::answers::{Scope, all},
+    connect::{
+        answers::{Scope, all},
+        nodes::SwarmAccess,
+    },
 };
 use skep_context::Context;
-use skep_engine::image::ImageSummary;
+use skep_engine::{Engine, image::ImageSummary};
 use skep_model::{MachineName, Reason, natural};
 use skep_service::{
     Services,
-    api::{ServiceSpec, ServiceVersions},
+    api::{ServiceSpec, ServiceVersions, Task},
+    placement::evaluate_nodes,
     stack::NO_REGISTRY,
 };
 use skep_swarm::{Availability, NodeId, NodeState, Swarm};
 
 use super::{
-    ImageSource, find_host_image, inspect_engines,
+    ImageSource, check_pullable, find_host_image, inspect_engines,
     names::{familiar_name, is_same},
     send_images,
 };
@@ -90,11 +95,7 @@ pub async fn plan_copies_for_drain(
         return Ok(Vec::new());
     }
     let (manager, _) = cluster.manager(context.cancel).await?;
-    let on_nodes = leaving.iter().map(|node| ("node", node.as_str()));
-    let filters: Vec<_> = on_nodes.chain([("desired-state", "running")]).collect();
-    let tasks = Services::new(&manager).tasks(&filters, context.cancel).await?;
-    // Tasks of global services have no slot, and do not move.
-    let moving = tasks.into_iter().filter(|task| task.slot > 0);
+    let moving = list_moving(&manager, leaving, context).await?.into_iter();
     let images: BTreeSet<_> = moving.map(|task| task.spec.container_spec.image).collect();
     if images.is_empty() {
         return Ok(Vec::new());
@@ -111,6 +112,49 @@ pub async fn plan_copies_for_drain(
         }
     }
     find_copies(Scope { cluster, machines: &ready, context }, images, &takers, &[]).await
+}
+
+/// Refuses a drain of the nodes `leaving` after which a service would [lack its image](check_pullable).
+///
+/// # Errors
+/// [`ClusterError::Guarded`]; errors of the engines.
+pub async fn check_pulls_for_drain(
+    cluster: &Cluster,
+    leaving: &[NodeId],
+    context: Context<'_>,
+) -> Result<(), ClusterError> {
+    let cancel = context.cancel;
+    let (manager, _) = cluster.manager(cancel).await?;
+    let mut moving = list_moving(&manager, leaving, context).await?;
+    moving.retain(|task| task.spec.container_spec.image.contains('@'));
+    if moving.is_empty() {
+        return Ok(());
+    }
+    let access = SwarmAccess::connect(&manager, Some(cluster), cancel).await?;
+    let mut services = access.services().list(cancel).await?;
+    services.retain(|service| moving.iter().any(|task| task.service_id == service.id));
+    let each = services.iter().map(async |service| {
+        let mut sites = evaluate_nodes(service, &access.nodes, &[]);
+        sites.retain(|site| site.obstacles.is_empty() && !leaving.contains(&site.node));
+        let takers =
+            access.reached.iter().filter(|node| sites.iter().any(|site| site.node == node.id));
+        check_pullable(service, &Vec::from_iter(takers), cancel).await
+    });
+    try_join_all(Vec::from_iter(each)).await.map(drop)
+}
+
+/// Returns the tasks that a drain of the nodes `leaving` moves.
+async fn list_moving(
+    manager: &Engine,
+    leaving: &[NodeId],
+    context: Context<'_>,
+) -> Result<Vec<Task>, ClusterError> {
+    let on_nodes = leaving.iter().map(|node| ("node", node.as_str()));
+    let filters: Vec<_> = on_nodes.chain([("desired-state", "running")]).collect();
+    let mut tasks = Services::new(manager).tasks(&filters, context.cancel).await?;
+    // Tasks of global services have no slot, and do not move.
+    tasks.retain(|task| task.slot > 0);
+    Ok(tasks)
 }
 
 /// Returns the `images` that machines of `scope` have, and that `takers` or `new` machines lack.

@@ -105,7 +105,7 @@ impl Stacks {
             Desired::Nothing => Value::Null,
         };
         let collection = collection_path(step.kind);
-        let services = self.services_for(&body);
+        let services = Box::pin(self.services_for(&body, cancel)).await;
         let answer = match &step.id {
             None => {
                 let path = format!("/{collection}/create");
@@ -146,8 +146,11 @@ impl Stacks {
         cancel: &CancellationToken,
     ) -> Result<(), StackError> {
         let Desired::Service(spec) = &step.desired else { return Ok(()) };
-        let services = self.services_for(spec);
-        if step.keeps_credentials || is_job(spec) || !services.engine().has_registry_auth() {
+        if step.keeps_credentials || is_job(spec) {
+            return Ok(());
+        }
+        let services = Box::pin(self.services_for(spec, cancel)).await;
+        if !services.engine().has_registry_auth() {
             return Ok(());
         }
         let made = services.change(id, &mut |_| Ok(()), cancel).await;

@@ -8,12 +8,12 @@ use skep_context::Context;
 use skep_deploy::deployment::Deployment;
 use skep_engine::registry_auth;
 use skep_model::Reason;
-use skep_service::{spec::image::registry, stack::NO_REGISTRY};
+use skep_service::{
+    spec::image::registry,
+    stack::{ANONYMOUS_AUTH, NO_REGISTRY},
+};
 
 use crate::user::UserEnvironment;
-
-/// An `AuthConfig` without a login.
-const ANONYMOUS: &str = "e30=";
 
 /// Marks the services, so that the plan has a step for them when the key is added. Credentials cannot be read back.
 const LABEL: &str = "skep.registry-auth";
@@ -53,7 +53,7 @@ pub(super) async fn add_credentials(
                 ),
             },
         })?;
-        if auth.expose_secret() != ANONYMOUS {
+        if auth.expose_secret() != ANONYMOUS_AUTH {
             deployment.options.credentials.insert(host, auth);
         }
     }

@@ -71,7 +71,8 @@ impl Stacks {
             .collect();
         let looked_up = join_all(images.into_iter().map(async |image| {
             let mut spec = json!({ "TaskTemplate": { "ContainerSpec": { "Image": image } } });
-            let warning = self.services_for(&spec).pin(&mut spec, cancel).await;
+            let warning =
+                Box::pin(self.services_for(&spec, cancel)).await.pin(&mut spec, cancel).await;
             (image, warning.map(|warning| (spec, warning)))
         }));
         let mut by_image = BTreeMap::new();
