@@ -19,6 +19,7 @@ mod data_review;
 mod dispatch;
 mod failed_machines;
 mod guests;
+mod local_encryption;
 mod locks;
 mod membership;
 mod network;

@@ -84,7 +84,7 @@ pub use skep_access::{
 };
 pub use skep_data::volumes;
 #[doc(hidden)]
-pub use skep_deploy::{alerts, backups};
+pub use skep_deploy::{alerts, backups, overlay};
 pub use skep_deploy::{deployment, proxy, revisions, rollout, tasks};
 #[doc(hidden)]
 pub use skep_lifecycle::network;

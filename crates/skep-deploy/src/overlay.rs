@@ -3,6 +3,7 @@
 //! Each node has a network namespace in the overlay network `ingress`, so the proof needs no image and no container.
 
 mod ingress;
+mod local;
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 pub use self::ingress::{contradicts_keys, is_ingress_outdated, list_overlays};
+pub use self::local::{encrypt_ingress, has_encrypted_ingress, read_settings};
 
 const SEND: &str = include_str!("overlay/send.sh");
 

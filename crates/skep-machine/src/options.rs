@@ -37,6 +37,11 @@ pub enum DriverOptions {
 }
 
 impl DriverKind {
+    /// Returns whether other users of this computer can read the traffic between its machines.
+    pub fn has_open_network(self) -> bool {
+        self == Self::Qemu
+    }
+
     /// Returns whether strangers can reach its machines. They then need a firewall and public certificates, and publish
     /// no port that a Compose file binds to 127.0.0.1.
     pub fn is_public(self) -> bool {

@@ -57,6 +57,12 @@ pub(crate) fn a_mesh_over_all_machines() {
     let is_open = |address: &IpAddr| TcpStream::connect((*address, 8080)).is_ok();
     until_within(UP, "an open port", || addresses.iter().all(is_open).then_some(()));
     every_machine_answers(&lab, 8080);
+    // Other users of this host can read the segment. The engine drops plain packets of an encrypted network.
+    lab.skep("network create --driver overlay more").succeeds();
+    for network in ["ingress", "more"] {
+        let shown = lab.skep(&format!("network inspect {network}")).succeeds();
+        assert!(shown.stdout.contains("\"encrypted\""), "{shown}");
+    }
 
     // A port that was not published when the machines were created.
     lab.up("--driver qemu --publish 9090:8080").succeeds().says("is running already");

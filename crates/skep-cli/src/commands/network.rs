@@ -1,6 +1,6 @@
 //! `skep network …`: the same commands as `docker network`.
 
-use skep_cluster::{ClusterError, store::network::NetworkSettings};
+use skep_cluster::overlay::read_settings;
 use skep_engine::ApiVersion;
 use skep_model::natural;
 use skep_service::{
@@ -128,11 +128,10 @@ async fn create_network(context: &Context, args: CreateNetwork) -> Result<(), Fa
         reserved: args.aux_address,
     };
     let mut json = new.to_json().map_err(|error| Failure::usage(error.to_string()))?;
-    if let Some(cluster) = context.own_cluster()? {
-        let settings = NetworkSettings::load(cluster.home(), &cluster.record().name);
-        settings.map_err(ClusterError::from)?.add_options(&mut json);
-    }
     let services = Services::new(&context.manager().await?);
+    if let Some(cluster) = context.own_cluster()? {
+        read_settings(&cluster, services.engine(), &context.cancel).await?.add_options(&mut json);
+    }
     require_flag_support(&services, "--ipv4", args.ipv4.is_some())?;
     let id = services.create_network(&json, &context.cancel).await?;
     print_text(&format!("{id}\n"))

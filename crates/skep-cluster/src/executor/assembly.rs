@@ -30,6 +30,7 @@ use tokio::net::TcpStream;
 
 use super::{
     failed_machines,
+    local_encryption::check_new_engine,
     membership::Membership,
     template::{SwarmTemplate, TemplateCopy},
 };
@@ -137,6 +138,9 @@ async fn prepare_and_assemble(
     for (machine, version) in
         choose_engines(home, &before, &record, &spec.engine_versions, context).await?
     {
+        if let Some(version) = version.filter(|_| record.driver.has_open_network()) {
+            Box::pin(check_new_engine(&machine, version, found, context.cancel)).await?;
+        }
         target.save_chosen_engine(&machine, version)?;
     }
     let home = &home.clone().with_engine_version(target.read_first_engine()?);

@@ -23,6 +23,7 @@ use skep_access::{
     swarms::SwarmConflict,
 };
 use skep_context::{Context, Polled, Unmet, deadline_after, poll_for, scaled};
+use skep_deploy::overlay::encrypt_ingress;
 use skep_engine::Engine;
 use skep_lifecycle::network::pools::choose_pools;
 use skep_model::{MachineName, Role};
@@ -34,7 +35,7 @@ use skep_swarm::{
 };
 use tokio::sync::watch;
 
-use super::broken_nodes::BrokenNode;
+use super::{broken_nodes::BrokenNode, local_encryption::should_encrypt};
 use crate::observe::is_omitted;
 
 /// The interval of queries whether an engine has reconnected to its swarm.
@@ -406,6 +407,10 @@ impl<'a> Membership<'a> {
             options.pools = pools;
             step.end_with(swarm.init(&options, self.context.cancel).await)?;
             self.progress().joined.insert(machine.clone());
+        }
+        // An interrupted run has not recorded its swarm yet.
+        if (initializes || self.cluster.record().swarm.is_none()) && should_encrypt(self.cluster)? {
+            Box::pin(encrypt_ingress(&engine, self.context)).await?;
         }
         let local = swarm.local(self.context.cancel).await?;
         let tokens = swarm.tokens(self.context.cancel).await?;

@@ -93,7 +93,8 @@ impl<'a> SwarmTemplate<'a> {
         }
         let mut settings = spec.swarm.initial();
         settings.pools = overlay_pools(&home.settings().host_root, &settings.pools).0;
-        let settings = format!("{:?} {settings:?}", record.subnet);
+        // A template without the last word has a plain ingress network, and fits no cluster.
+        let settings = format!("{:?} {settings:?} encrypted", record.subnet);
         let names: Vec<_> = machines.iter().map(|(name, _)| name.clone()).collect();
         let parts = [format!("{machines:?}"), settings.clone()];
         // Clusters that run side by side differ only in their network, which their swarms store.

@@ -7,7 +7,7 @@ use skep_access::{
     connect::nodes::{NodeEngine, SwarmAccess},
     store::{
         marks,
-        network::{ENCRYPTED_OPTION, MTU_OPTION, NetworkSettings},
+        network::{ENCRYPTED_OPTION, MTU_OPTION},
     },
 };
 use skep_service::{
@@ -17,7 +17,7 @@ use skep_service::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::overlay::list_overlays;
+use crate::overlay::{list_overlays, read_settings};
 
 /// Checks that an isolated copy can keep all services of a project from the world.
 ///
@@ -51,7 +51,7 @@ pub(super) async fn add_options(
     cancel: &CancellationToken,
 ) -> Result<(), ClusterError> {
     let Some(cluster) = &access.cluster else { return Ok(()) };
-    let settings = NetworkSettings::load(cluster.home(), &cluster.record().name)?;
+    let settings = read_settings(cluster, &access.manager, cancel).await?;
     if settings.keys.encrypt.is_none() && settings.keys.mtu.is_none() {
         return Ok(());
     }

@@ -17,7 +17,7 @@ fn has_other_associations(release: &str) -> bool {
 }
 
 /// Returns whether engines of these versions exchange encrypted traffic.
-pub(crate) fn are_compatible(one: EngineVersion, other: EngineVersion) -> bool {
+pub fn are_compatible(one: EngineVersion, other: EngineVersion) -> bool {
     has_other_associations(&one.to_string()) == has_other_associations(&other.to_string())
 }
 

@@ -72,7 +72,10 @@ pub async fn plan_upgrades(
         }
         upgrades.extend(Box::pin(planner.plan_machine(machine, wanted.of(&machine.name))).await?);
     }
-    if NetworkSettings::load(cluster.home(), &cluster.record().name)?.encrypts() {
+    let record = cluster.record();
+    if record.driver.has_open_network()
+        || NetworkSettings::load(cluster.home(), &record.name)?.encrypts()
+    {
         let names = cluster.record().machines.iter().map(|machine| &machine.name);
         let engines = names.map(|name| (name.clone(), read_version(survey, name).ok()));
         note_encryption_gaps(&mut upgrades, engines.collect());

@@ -66,6 +66,9 @@ impl Workload {
             ["POST", "networks", "create"] => {
                 let mut network = body.clone();
                 (network["Id"], network["Scope"]) = (self.issue('w').into(), "swarm".into());
+                if network["Ingress"] == true {
+                    network["Containers"] = json!({"ingress-sbox": {}});
+                }
                 self.create("networks", network)
             }
             [method @ ("GET" | "DELETE"), kind @ ("services" | "networks" | "configs"), name] => {
