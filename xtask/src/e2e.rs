@@ -148,8 +148,10 @@ pub(crate) async fn perform(work: &Work, options: &Options, done: &mut Done) -> 
 /// them. Returns the directory of a release, if a test installs one.
 async fn prepare(work: &Work, options: &Options, binary: &Path) -> Result<Option<PathBuf>> {
     if options.long || !options.is_all() {
-        if is_selected(work, options, "earlier_release_changes_over").await? {
-            long_tools::build_earlier_release(work).await?;
+        for (test, commit) in long_tools::EARLIER_RELEASES {
+            if is_selected(work, options, test).await? {
+                long_tools::build_earlier_release(work, commit).await?;
+            }
         }
         if is_selected(work, options, "the_manuals_dumps").await? {
             crate::images::build_mariadb(work).await?;

@@ -154,9 +154,17 @@ fn main() -> ExitCode {
         backups_restore_volumes_swarms_and_copies,
         backups_survive_their_faults,
     }));
-    tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Need::EarlierRelease], production::{
-        a_cluster_of_an_earlier_release_changes_over,
-    }));
+    tests.extend(
+        tests!(&[Engine, DockerCli, Debootstrap, Need::EarlierRelease("91d833e6")], production::{
+            a_cluster_of_an_earlier_release_changes_over,
+        }),
+    );
+    tests.extend(
+        tests!(&[Engine, DockerCli, Debootstrap, Need::EarlierRelease("4984af69")], production::{
+            the_safe_defaults_lose_no_request_of_a_file_from_init,
+            the_safe_defaults_lose_no_request_of_a_written_file,
+        }),
+    );
     tests.extend(tests!(&[Engine, DockerCli, Debootstrap, Pc, Need::ArmTools], production::{
         the_node_program_reaches_an_arm_host,
     }));

@@ -24,8 +24,8 @@ pub(crate) enum Need {
     Compose,
     /// An S3 server.
     Seaweedfs,
-    /// The program of an earlier release.
-    EarlierRelease,
+    /// The program of the release at this commit.
+    EarlierRelease(&'static str),
     /// A Rust, a C library and an emulator for ARM64.
     ArmTools,
     /// QEMU for this host's architecture.
@@ -61,8 +61,8 @@ impl Need {
                 .then_some("Compose is missing: `cargo xtask setup` installs it with micromamba"),
             Need::Seaweedfs => (!crate::production::locate_seaweedfs().is_file())
                 .then_some("SeaweedFS is missing: `cargo xtask setup` installs it with micromamba"),
-            Need::EarlierRelease => (!crate::production::locate_earlier_release().is_file())
-                .then_some("91d833e6 is not built: `cargo xtask e2e` builds it in a clone with the whole history"),
+            Need::EarlierRelease(commit) => (!crate::production::locate_earlier_release(commit).is_file())
+                .then_some("the earlier release is not built: `cargo xtask e2e` builds it in a clone with the whole history"),
             Need::ArmTools => (!crate::production::locate_arm_rust().is_dir() || !is_installed("qemu-aarch64-static"))
                 .then_some("the tools for ARM64 are missing: `cargo xtask e2e` installs them with micromamba and apt"),
             Need::Qemu => (!is_installed(&format!("qemu-system-{}", std::env::consts::ARCH)))

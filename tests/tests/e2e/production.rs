@@ -54,6 +54,7 @@ const TAGS: &str = include_str!("../../fixtures/sessions/tags.md");
 const LOGINS: &str = include_str!("../../fixtures/sessions/logins.md");
 const DEBIAN_12: &str = include_str!("../../fixtures/sessions/debian-12.md");
 const CHANGEOVER: &str = include_str!("../../fixtures/sessions/changeover.md");
+const EDITIONS: &str = include_str!("../../fixtures/sessions/editions.md");
 const NODE_PROGRAM: &str = include_str!("../../fixtures/sessions/node-program.md");
 const DISTANCE: &str = include_str!("../../fixtures/sessions/distance.md");
 const ENTRANCES: &str = include_str!("../../fixtures/sessions/entrances.md");
@@ -187,6 +188,18 @@ pub(crate) fn a_cluster_of_an_earlier_release_changes_over() {
     });
 }
 
+pub(crate) fn the_safe_defaults_lose_no_request_of_a_file_from_init() {
+    on_three_hosts(|_, _, as_ann, _| {
+        as_ann.follow(EDITIONS.split_once("## A hand-written").unwrap().0)
+    });
+}
+
+pub(crate) fn the_safe_defaults_lose_no_request_of_a_written_file() {
+    let files = EDITIONS.split_once("## A file from").unwrap().0;
+    let written = &EDITIONS[EDITIONS.find("## A hand-written").unwrap()..];
+    on_three_hosts(|_, _, as_ann, _| as_ann.follow(&format!("{files}{written}")));
+}
+
 pub(crate) fn the_node_program_reaches_an_arm_host() {
     REGISTRY.import();
     on_three_hosts(|lab, _, as_ann, _| {
@@ -195,9 +208,9 @@ pub(crate) fn the_node_program_reaches_an_arm_host() {
     });
 }
 
-/// The program of 91d833e6, which `cargo xtask e2e` builds.
-pub(crate) fn locate_earlier_release() -> PathBuf {
-    target().join("tools/skep-91d833e6")
+/// The program of an earlier release, which `cargo xtask e2e` builds.
+pub(crate) fn locate_earlier_release(commit: &str) -> PathBuf {
+    target().join(format!("tools/skep-{commit}"))
 }
 
 /// The programs of a Rust with the library for ARM64, which `cargo xtask e2e` installs.
@@ -356,7 +369,7 @@ fn on_three_hosts_of(
     ann.file("host-arguments", hosts[0].list_arguments().join("\0"));
     let prelude = format!(
         "EARLIER={} ARM_RUST={} DEBIAN_12={} REGISTRY={} BALANCER={} WEED={} NETWORK={} LABEL={} BASE={} CADDY={} ANN={} BOB={} BOB_RUNTIME={} PROGRAM={}\nmapfile -t HOSTS <$ANN/addresses\n{PRELUDE}{BLOG}{TARGETS}{SERVERS}{VISITORS}{RECEIVER}",
-        locate_earlier_release().display(),
+        locate_earlier_release("").display(),
         locate_arm_rust().display(),
         hosts::DEBIAN_12.name,
         REGISTRY.name,
