@@ -1,11 +1,16 @@
 //! What `up` does to a stack whose files have not changed: it adds no default, and it repeats what has failed.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use skep_cluster::{connect::nodes::SwarmAccess, deployment::Deployment};
+use skep_cluster::{connect::nodes::SwarmAccess, deployment::Deployment, machines::power::Power};
 use skep_service::stack::{ResolveImage, Stacks, Workflow};
 
-use crate::{commands::load_named_stack, images::IMAGE, site::Site};
+use crate::{
+    commands::load_named_stack,
+    history::{Change, Command},
+    images::IMAGE,
+    site::Site,
+};
 
 fn describe_stack(web: &str, restart: &str) -> Deployment {
     let text = format!(
@@ -61,4 +66,61 @@ async fn tasks_that_have_failed_without_a_restart_run_again() {
     assert_eq!(list_tasks(&site).await.len(), 0);
     site.apply_file(&stacks).await.unwrap();
     assert_eq!(list_tasks(&site).await.len(), 2);
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Cause {
+    CrashingRelease,
+    RefusedRequest(&'static str),
+    DrainedNodes,
+    SilentManager,
+    LostPower,
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_up_succeeds_once_the_cause_of_a_failure_is_gone() {
+    let causes = [
+        Cause::CrashingRelease,
+        Cause::RefusedRequest("POST /services/"),
+        Cause::DrainedNodes,
+        Cause::SilentManager,
+        Cause::LostPower,
+    ];
+    for (cause, rolls_back) in causes.into_iter().flat_map(|one| [(one, true), (one, false)]) {
+        let site = Site::create(1, false).await;
+        let world = &site.player.bench.world;
+        let manager = site.cluster.id(&site.cluster.record().machines[0]);
+        let run = async |command| {
+            Box::pin(site.player.run_command(&command, false, &site.cancel)).await.unwrap();
+        };
+        let describe = |web| {
+            let mut stack = describe_stack(web, "always");
+            stack.options.rolls_back = rolls_back;
+            stack.options.timeout = Some(Duration::from_secs(30));
+            stack
+        };
+        site.apply_file(&[describe("one")]).await.unwrap();
+
+        let mut web = "two";
+        match cause {
+            Cause::CrashingRelease => web = "'false'",
+            Cause::RefusedRequest(start) => world.fail_request(start),
+            Cause::DrainedNodes => {
+                for machine in 0..2 {
+                    run(Command::Docker { machine, change: Change::Drain }).await;
+                }
+            }
+            Cause::SilentManager => world.silence(&manager, Duration::from_secs(3600)),
+            Cause::LostPower => {
+                run(Command::Power { machine: 0, power: Power::Cut, force: true }).await;
+            }
+        }
+        assert!(site.run_deployment(&describe(web)).await.is_err(), "{cause:?}");
+
+        // `up` itself starts machines, and activates their nodes.
+        world.silence(&manager, Duration::ZERO);
+        let result = site.apply_file(&[describe("two")]).await;
+        assert!(result.is_ok(), "{cause:?}, with rollback {rolls_back}: {result:?}");
+        assert_eq!(Vec::from_iter(site.list_running().await), ["db", "two"], "{cause:?}");
+    }
 }
