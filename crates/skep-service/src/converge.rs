@@ -54,7 +54,7 @@ use self::{
 pub(crate) use self::{liveness::SilentNodes, observe::Overview};
 use crate::{
     Services,
-    api::{FailureAction, Id, Mode, Service, Task, TaskState, UpdateState, UpdateStatus},
+    api::{FailureAction, Id, Service, Task, TaskState, UpdateState, UpdateStatus},
     cause::Cause,
     error::ServiceError,
     find::hostname_of,
@@ -418,8 +418,10 @@ impl WatchState {
             self.since = started.filter(|_| state != UpdateState::Completed).or(service.updated_at);
             // A rollback that exists at the first observation was requested by the user, or is old.
             self.rollback_wanted = state == UpdateState::RollbackCompleted;
-            let has_ended =
-                matches!(state, UpdateState::Completed | UpdateState::RollbackCompleted);
+            let has_ended = matches!(
+                state,
+                UpdateState::Completed | UpdateState::RollbackCompleted | UpdateState::Paused
+            );
             self.old_update = update.filter(|_| has_ended).cloned();
             self.old = tasks
                 .iter()
@@ -479,7 +481,16 @@ impl WatchState {
             RolloutState::Paused if state == UpdateState::RollbackPaused => {
                 return Some(Err(Reason::RollbackPaused(message())));
             }
-            RolloutState::Paused => return Some(Err(Reason::UpdatePaused(message()))),
+            RolloutState::Paused => {
+                // The cause of an earlier pause may be gone, as after a restore. The tasks that are starting decide.
+                let is_starting =
+                    picture.slots.values().any(|task| task.status.state < TaskState::Running);
+                let is_open = is_old
+                    && is_starting
+                    && self.failed.is_empty()
+                    && self.stuck_reason(service, picture).is_none();
+                return (!is_open).then(|| Err(Reason::UpdatePaused(message())));
+            }
             RolloutState::Stable => {
                 let watched =
                     self.stable.is_some_and(|since| since.elapsed() >= monitor_window(service));
@@ -585,13 +596,3 @@ pub fn may_pass(error: &ServiceError) -> bool {
 
 /// Maximum number of slots with their own progress step.
 pub(crate) const SHOWN: usize = 20;
-
-/// Whether each slot has its own progress step.
-fn is_small(service: &Service, slots: usize) -> bool {
-    let wanted = match service.spec.mode {
-        Mode::Replicated { replicas } => replicas.unwrap_or(1),
-        Mode::ReplicatedJob { total_completions, .. } => total_completions.unwrap_or(1),
-        Mode::Global {} | Mode::GlobalJob {} => 0,
-    };
-    slots <= SHOWN && wanted <= 20
-}

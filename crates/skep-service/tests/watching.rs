@@ -164,6 +164,25 @@ async fn a_paused_update_tells_the_task_that_failed_with_its_last_lines() {
 }
 
 #[tokio::test]
+async fn the_next_task_decides_about_an_earlier_pause() {
+    let status = json!({"State": "paused", "StartedAt": "2026-01-01T00:00:00.5Z"});
+    for (desired, state, converges) in [("running", "running", true), ("shutdown", "failed", false)]
+    {
+        let tasks = [("running", "starting"), (desired, state)].map(|(desired, state)| {
+            ok(json!([task(1, "t1", "worker1", desired, state, &json!({}))]))
+        });
+        let script = vec![
+            ("/services/s1", vec![service(1, &status)]),
+            ("/nodes", vec![ok(nodes())]),
+            ("/tasks", vec![ok(json!([]))]),
+            ("/tasks up-to-date", tasks.into()),
+        ];
+        let result = converge(script, LONG).await.0;
+        assert_eq!(matches!(result, Convergence::Converged), converges, "{result:?}");
+    }
+}
+
+#[tokio::test]
 async fn tasks_that_keep_failing_end_the_wait_early() {
     let failed = |id: &str| {
         task(1, id, "worker1", "shutdown", "rejected", &json!({"Err": "No such image: web:9"}))

@@ -9,7 +9,7 @@ use skep_model::{Events, Span};
 use skep_node::judge::rollout::has_ended_well;
 use tokio::time::Instant;
 
-use super::{Picture, Shortfall, Slot, findings::Findings, is_small};
+use super::{Picture, SHOWN, Shortfall, Slot, findings::Findings};
 use crate::{
     api::{Id, Mode, Node, Service, Task, TaskState, UpdateState},
     cause::task_name,
@@ -228,4 +228,14 @@ fn task_detail(task: &Task, old: Option<&Task>, nodes: &[Node], findings: &Findi
         text += &format!(" (old task {does} on {})", name_of(nodes, &old.node_id));
     }
     text
+}
+
+/// Whether each slot has its own progress step.
+fn is_small(service: &Service, slots: usize) -> bool {
+    let wanted = match service.spec.mode {
+        Mode::Replicated { replicas } => replicas.unwrap_or(1),
+        Mode::ReplicatedJob { total_completions, .. } => total_completions.unwrap_or(1),
+        Mode::Global {} | Mode::GlobalJob {} => 0,
+    };
+    slots <= SHOWN && wanted <= 20
 }
