@@ -87,7 +87,16 @@ pub(crate) async fn build_images(
     // Without a swarm that answers, this host builds, and the plan reports the rest.
     let access = match Cluster::open(home, name) {
         Ok(cluster) => SwarmAccess::of_cluster(&cluster, context.cancel).await.ok(),
-        Err(_) => None,
+        Err(_) => {
+            let is_public = spec.driver.is_some_and(skep_machine::DriverKind::is_public);
+            for deployment in &built {
+                // The plan refuses the first deployment of such a stack, so no image needs its secrets.
+                if is_public && !Box::pin(deployment.list_leaks(context.cancel)).await?.is_empty() {
+                    return Ok(());
+                }
+            }
+            None
+        }
     };
     let builds = plan_builds(built, home.engine(), access.as_ref(), context).await;
     Executor::without_cluster(context).run(&[builds], &|_, _| {}).await

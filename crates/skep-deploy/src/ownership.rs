@@ -15,7 +15,7 @@ use skep_model::{MachineName, Reason};
 use skep_service::{routes::PROXY_STACK, schedule::SCHEDULER_STACK};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::git::is_tracked;
+pub(crate) use self::git::{find_repository, has_committed, is_tracked};
 pub use self::records::{
     find_project_of_file, list_deployed_services, list_replaced_versions, list_source_files,
     record_services, record_unchanged_stacks,

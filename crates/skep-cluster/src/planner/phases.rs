@@ -337,7 +337,11 @@ pub(crate) async fn plan_builds<'d>(
         .is_some_and(|one| one.record().driver.is_public());
     for deployment in deployments {
         // A host may be the builder. The plan refuses such a stack, unless it needs no build.
-        if is_public && !deployment.list_copied_secrets().is_ok_and(|leaks| leaks.is_empty()) {
+        if is_public
+            && !Box::pin(deployment.list_copied_secrets(context.cancel))
+                .await
+                .is_ok_and(|leaks| leaks.is_empty())
+        {
             continue;
         }
         let builds = deployment.list_builds(host, access, context).await;

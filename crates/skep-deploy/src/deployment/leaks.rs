@@ -2,7 +2,10 @@
 //!
 //! A stack with such a leak cannot change. If it runs already, it keeps running, and the cluster's check fails.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use futures_util::future::join_all;
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess, store::marks};
@@ -28,10 +31,14 @@ impl Deployment {
             let known = files.entry(resolve_links(path)).or_insert(*kind);
             *known = (*known).max(*kind);
         }
-        for path in workflow.public_files.iter().chain(&options.public_files) {
-            files.remove(&resolve_links(path));
-        }
+        files.retain(|path, _| !self.is_public_file(path));
         files
+    }
+
+    /// Returns whether a Compose file exempts a path without links.
+    pub(super) fn is_public_file(&self, path: &Path) -> bool {
+        let mut public = self.workflow.public_files.iter().chain(&self.options.public_files);
+        public.any(|one| resolve_links(one) == path)
     }
 
     /// Returns all that it would leak to existing hosts.
@@ -42,7 +49,8 @@ impl Deployment {
         &self,
         cancel: &CancellationToken,
     ) -> Result<Vec<Reason>, ClusterError> {
-        let mut leaks = [self.workflow.leaks.clone(), self.list_copied_secrets()?].concat();
+        let mut leaks =
+            [self.workflow.leaks.clone(), self.list_copied_secrets(cancel).await?].concat();
         let secrets =
             self.list_secret_files().into_iter().filter(|(_, kind)| *kind == SecretKind::Secret);
         let each = secrets.map(|(path, _)| async move { (is_tracked(&path, cancel).await, path) });

@@ -58,13 +58,27 @@ fn prepare_git(directory: &Path) -> Program {
     git.env("GIT_OPTIONAL_LOCKS", "0").args(["-c", "protocol.allow=never"])
 }
 
-/// Returns whether a repository has a file in its index. Only a file below a `.git` needs an answer from git.
+/// Returns the top directory of the repository that a file lies in.
+pub(crate) fn find_repository(path: &Path) -> Option<&Path> {
+    path.ancestors().skip(1).find(|directory| directory.join(".git").exists())
+}
+
+/// Returns whether a commit of the repository at `top` has had one of the files.
+pub(crate) async fn has_committed(
+    top: &Path,
+    paths: &[&Path],
+    cancel: &CancellationToken,
+) -> Result<bool, ProcessError> {
+    let args = ["--literal-pathspecs", "rev-list", "--all", "--reflog", "--max-count=1", "--"];
+    Ok(!prepare_git(top).args(args).args(paths).run(cancel).await?.stdout.is_empty())
+}
+
+/// Returns whether a repository has a file in its index.
 pub(crate) async fn is_tracked(
     path: &Path,
     cancel: &CancellationToken,
 ) -> Result<bool, ProcessError> {
-    let top = path.ancestors().skip(1).find(|directory| directory.join(".git").exists());
-    let Some(top) = top else { return Ok(false) };
+    let Some(top) = find_repository(path) else { return Ok(false) };
     let list = prepare_git(top).args(["--literal-pathspecs", "ls-files", "--"]).arg(path);
     Ok(!list.run(cancel).await?.stdout.is_empty())
 }

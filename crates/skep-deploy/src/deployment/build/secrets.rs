@@ -8,26 +8,52 @@ use std::{
 use skep_access::ClusterError;
 use skep_model::Reason;
 use skep_service::stack::{Build, CopiedPath, PUBLIC_FILES_KEY};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     deployment::Deployment,
+    ownership::{find_repository, has_committed},
     tree::{Patterns, list_ignore_files, resolve_links},
 };
 
 impl Deployment {
-    /// Returns the secret files that the builds would copy.
+    /// Returns the secret files that the builds would copy. A `.git` is one if its history has another.
     ///
     /// # Errors
     /// [`ClusterError::Local`] for an unreadable ignore file.
-    pub fn list_copied_secrets(&self) -> Result<Vec<Reason>, ClusterError> {
+    pub async fn list_copied_secrets(
+        &self,
+        cancel: &CancellationToken,
+    ) -> Result<Vec<Reason>, ClusterError> {
+        let mut files = Vec::from_iter(self.list_secret_files().into_keys());
+        let mut repositories = BTreeMap::<&Path, Vec<&Path>>::new();
+        for (top, path) in files.iter().filter_map(|path| Some((find_repository(path)?, path))) {
+            repositories.entry(top).or_default().push(path);
+        }
+        let mut histories = Vec::new();
+        for (top, paths) in repositories {
+            let history = [top.join(".git")];
+            // A history that git cannot read may have the secrets.
+            if !self.is_public_file(&history[0])
+                && !self.describe_copied(&history)?.is_empty()
+                && has_committed(top, &paths, cancel).await.unwrap_or(true)
+            {
+                histories.extend(history);
+            }
+        }
+        files.extend(histories);
+        self.describe_copied(&files)
+    }
+
+    /// Returns a reason for each ignore file that lacks some of the `files`.
+    fn describe_copied(&self, files: &[PathBuf]) -> Result<Vec<Reason>, ClusterError> {
         let mut found = BTreeMap::<PathBuf, (&str, BTreeSet<String>)>::new();
-        let files = self.list_secret_files();
         for (service, build) in &self.workflow.builds {
             for copied in build.list_copied_paths() {
                 let Some(context) = find_context(build, &copied) else { continue };
                 let Some(directory) = context.directory().map(resolve_links) else { continue };
                 let ignored = Patterns::of_build(&context)?;
-                for path in files.keys() {
+                for path in files {
                     let Ok(relative) = path.strip_prefix(&directory) else { continue };
                     if !ignored.matches(relative) && is_copied(relative, &copied) {
                         let entry = found.entry(choose_ignore_file(&context));
@@ -99,6 +125,11 @@ mod tests {
 
     /// Returns the copied files of a project with a secret and three env files, of which one is public.
     fn check(instruction: &str, ignored: &str, secret: &str) -> String {
+        check_after("", instruction, ignored, secret)
+    }
+
+    /// The same, after a shell script has run in the project.
+    fn check_after(script: &str, instruction: &str, ignored: &str, secret: &str) -> String {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("keys")).unwrap();
         let dockerfile = format!("FROM a\n{instruction}");
@@ -126,7 +157,14 @@ mod tests {
         )
         .unwrap();
         let deployment = Deployment::new(project, workflow);
-        let leaks = deployment.list_copied_secrets().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let leaks = runtime.block_on(async {
+            let cancel = &CancellationToken::new();
+            let shell =
+                skep_process::Program::new("sh").args(["-ec", script]).directory(root.path());
+            shell.run(cancel).await.unwrap();
+            deployment.list_copied_secrets(cancel).await.unwrap()
+        });
         leaks.iter().map(|leak| leak.text.split_once(": ").unwrap().1).collect()
     }
 
@@ -148,6 +186,26 @@ mod tests {
                 check(instruction, ignored, "keys/db.txt"),
                 expected,
                 "{instruction}, {ignored}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_history_is_secret_if_it_has_had_a_secret() {
+        for (committed, ignored, expected) in [
+            ("Dockerfile", "", ""),
+            ("keys", "", ".git"),
+            ("a.env", "", ".git"),
+            ("keys", ".git", ""),
+        ] {
+            let script = format!(
+                "git init; git add {committed}; git -c user.name=a -c user.email=a@example.com commit -m a; git rm -r --cached {committed}"
+            );
+            let ignored = format!("keys\n*.env\n{ignored}");
+            assert_eq!(
+                check_after(&script, "COPY . .", &ignored, "keys/db.txt"),
+                expected,
+                "{committed}"
             );
         }
     }
