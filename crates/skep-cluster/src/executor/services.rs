@@ -145,7 +145,14 @@ pub(super) async fn settle_others(
     }
     drop(observation);
     let ids: Vec<_> = unhealthy.into_iter().map(|one| one.service.id).collect();
-    Ok(services.converge_all(&ids, context).await?)
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    // Only its node knows why a task does not pass the automatic health check.
+    let access =
+        Box::pin(SwarmAccess::connect(services.engine(), Some(cluster), context.cancel)).await?;
+    let engines = access.reached.into_iter().map(|node| (node.id, node.engine));
+    Ok(services.with_node_engines(engines.collect()).converge_all(&ids, context).await?)
 }
 
 /// Removes a stack, and waits until its tasks have ended.
