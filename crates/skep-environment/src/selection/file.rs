@@ -94,7 +94,9 @@ impl Selection {
             return Ok(());
         }
         let all = Vec::from_iter(files.iter().map(|path| path.display().to_string())).join(", ");
-        let text = format!("cluster {name} does not exist, and no file here has that name: {all}");
+        let text = format!(
+            "cluster {name} does not exist, and the files here describe other clusters: {all}"
+        );
         let fix = format!(
             "correct the name; to create {name} from one of these files, add it, as in --file {}",
             first.display()

@@ -29,8 +29,8 @@ pub(super) fn list_leaks(whole: &Node, unset: &Unset, secrets: &SecretSources) -
     let remaining = unset.iter().filter(|(_, place)| has_value_at(whole, place));
     let of_variables = BTreeSet::from_iter(remaining.map(|(name, _)| name)).into_iter().map(|name| {
         let fix = format!(
-            "set it in the environment, or in a file for production, such as .env.prod, that the option `env-file` \
-             names; write ${{{name}:-}} for an empty value"
+            "set it in the environment, or in a file for production, such as .env.prod, that the stack's option \
+             `env-file` names; write ${{{name}:-}} for an empty value"
         );
         Reason::new(format!("the variable {name} is not set, so the hosts get an empty value"), fix.into())
     });

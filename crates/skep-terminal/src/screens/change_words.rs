@@ -77,11 +77,20 @@ fn list_things(change: &Change, all: &[Change]) -> Vec<(String, &'static str)> {
         {
             return Vec::new();
         }
+        // The service's own check takes the place of the automatic one.
+        _ if short.contains(TASK_DIRECTORY)
+            && new.is_none()
+            && all
+                .iter()
+                .any(|one| one.field.ends_with("Healthcheck.Test") && one.new.is_some()) =>
+        {
+            return Vec::new();
+        }
         ("Image", ..) => (describe_image(change), ""),
         ("Mode.Replicated.Replicas", Some(old), Some(new)) => {
             (format!("replicas {old} → {new}"), "")
         }
-        ("ForceUpdate", ..) => ("restart with a dependency".into(), ""),
+        ("ForceUpdate", ..) => ("restart".into(), ""),
         (PAUSED, ..) => ("paused update".into(), "resumed"),
         _ if change.is_pin() => ("pinned to the node of its data".into(), ""),
         _ => name_field(short, verb),
@@ -238,6 +247,8 @@ mod tests {
             describe(&fields.map(|one| (one, json!(null), json!("x")))),
             "health check added"
         );
+        let replaced = [(fields[0], json!("x"), json!("y")), (fields[1], json!("x"), json!(null))];
+        assert_eq!(describe(&replaced), "health check changed");
     }
 
     #[test]
