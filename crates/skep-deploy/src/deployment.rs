@@ -76,6 +76,7 @@ pub use self::{
     binds::list_host_binds,
     build::ImageBuilds,
     leaks::record_leaks,
+    openings::list_openings,
     pins::VolumePin,
     previous_versions::plan_rollback,
     pruning::remove_old_images,
@@ -523,7 +524,7 @@ impl Deployment {
         Box::pin(self.plan_handovers(&mut plan, &desired, current, &mut needs, context)).await?;
         Box::pin(self.adopt_pruned(&plan, current, &mut needs, cancel)).await?;
         if self.restoration.as_ref().is_some_and(|one| !one.is_automatic) {
-            needs.confirmations.extend(openings::list_openings(
+            needs.confirmations.extend(list_openings(
                 &current.services,
                 &desired,
                 access.cluster.as_ref(),

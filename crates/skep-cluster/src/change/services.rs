@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use skep_access::{Cluster, ClusterError, connect::nodes::SwarmAccess};
 use skep_context::Context;
 use skep_deploy::{
-    deployment::{Deployment, ServiceData, ServicePlanner, plan_rollback},
+    deployment::{Deployment, ServiceData, ServicePlanner, list_openings, plan_rollback},
     revisions::refuse_without_logins,
     rollout::RolloutObserver,
 };
@@ -265,7 +265,7 @@ impl SwarmServices {
                 .iter()
                 .find(|one| one["ID"] == service.id.as_str())
                 .and_then(read_previous_spec);
-            let data = match self.create_planner(context).zip(previous.as_ref()) {
+            let mut data = match self.create_planner(context).zip(previous.as_ref()) {
                 Some((planner, previous)) => {
                     Box::pin(planner.plan_rollback(service, previous)).await?
                 }
@@ -273,11 +273,18 @@ impl SwarmServices {
             };
             let edited =
                 previous.clone().filter(|spec| data.has_preparations() || data.edit.changes(spec));
+            let after = previous.and_then(|spec| with_spec(service.id.as_str(), spec));
+            let openings = list_openings(
+                std::slice::from_ref(service),
+                after.as_slice(),
+                self.cluster.as_ref(),
+            )?;
+            data.needs.confirmations.extend(openings);
             changes.push(ServiceChange {
                 client: self.client.clone(),
                 name: service.spec.name.clone(),
                 action: ServiceAction::RollBack(service.clone(), edited),
-                after: previous.and_then(|spec| with_spec(service.id.as_str(), spec)),
+                after,
                 data,
             });
         }
@@ -321,4 +328,33 @@ fn with_spec(id: &str, spec: Value) -> Option<Service> {
     let mut service = json!({"ID": id});
     service["Spec"] = spec;
     serde_json::from_value(service).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use skep_engine::fake::FakeEngine;
+    use skep_model::Events;
+    use skep_service::routes::RULES_LABEL;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_rollback_in_another_swarm_asks_before_it_removes_a_password() {
+        let open = json!({"Name": "web", "Labels": {"skep.https.hosts": "a.example", "skep.https.port": "80"}});
+        let mut service = json!({"ID": "s", "Spec": open, "PreviousSpec": open});
+        service["Spec"]["Labels"][RULES_LABEL] = "basic_auth {\nann hash\n}".into();
+        let fake = FakeEngine::start([("GET /services", vec![(200, json!([service]))])]).await;
+        let services = SwarmServices::new(Services::new(&fake.engine), None);
+        let service = serde_json::from_value(service).unwrap();
+        let cancel = &CancellationToken::new();
+        let context = Context { events: &Events::none(), cancel, timeout: Duration::from_secs(5) };
+        let result = Box::pin(
+            services
+                .roll_back(&service, RollbackWait::Never, context)
+                .submit(crate::consent::Consent::default()),
+        )
+        .await;
+        assert!(matches!(result, Err(ClusterError::Unconfirmed { .. })), "{result:?}");
+    }
 }

@@ -7,7 +7,10 @@ use skep_service::{api::Service, routes::Route};
 
 /// Returns a subject and a sentence for each rule that the `restored` services of a rollback lack, and for each port that they
 /// open.
-pub(super) fn list_openings(
+///
+/// # Errors
+/// [`ClusterError::Store`].
+pub fn list_openings(
     running: &[Service],
     restored: &[Service],
     cluster: Option<&Cluster>,

@@ -120,7 +120,7 @@ impl ServicePlanner<'_> {
         }
     }
 
-    /// As [`plan`](Self::plan), for a rollback. The user must confirm an earlier image for data, lost rules and opened ports.
+    /// As [`plan`](Self::plan), for a rollback. The user must confirm an earlier image for data.
     ///
     /// # Errors
     /// As [`plan`](Self::plan); [`ClusterError::Guarded`] if no node can get that image.
@@ -148,13 +148,6 @@ impl ServicePlanner<'_> {
         }
         let question = describe_downgrade(&running, &image);
         data.needs.confirmations.extend(question.map(|text| (running.name, text)));
-        let restored = [Service { spec: read_spec(after), ..before.clone() }];
-        let openings = super::openings::list_openings(
-            std::slice::from_ref(before),
-            &restored,
-            Some(self.cluster),
-        );
-        data.needs.confirmations.extend(openings?);
         // A version from before the pins must not lose them, even if no task is replaced.
         data.edit.pinned.extend(
             list_pinned(&before.spec).filter(|source| uses_volume(&read_spec(after), source)),
