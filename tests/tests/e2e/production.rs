@@ -190,7 +190,7 @@ pub(crate) fn a_cluster_of_an_earlier_release_changes_over() {
 
 pub(crate) fn the_safe_defaults_lose_no_request_of_a_file_from_init() {
     on_three_hosts(|_, _, as_ann, _| {
-        as_ann.follow(EDITIONS.split_once("## A hand-written").unwrap().0)
+        as_ann.follow(EDITIONS.split_once("## A hand-written").unwrap().0);
     });
 }
 
