@@ -86,7 +86,7 @@ pub(crate) async fn is_tracked(
 impl Checkout {
     /// Returns the output of git, if it succeeds.
     async fn run_git(&self, args: &[&str], cancel: &CancellationToken) -> Option<String> {
-        // Callers report a checkout without an answer as unknown, never as their own.
+        // Without an answer, the checkout's owner is unknown, or a commit is not confirmed as an ancestor.
         Some(prepare_git(self.path.parent()?).args(args).run(cancel).await.ok()?.text())
     }
 
